@@ -1,7 +1,7 @@
 """A map of limited size, for tables that a client could otherwise grow without end.
 
-The replicated state and hot paths do their own eviction. For large values, which count
-against the memory budget, use ``budgets.cache``.
+The replicated state and hot paths do not use this map, but evict entries themselves.
+For large values, which count against the memory budget, use ``budgets.cache``.
 """
 
 from collections import OrderedDict

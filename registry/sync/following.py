@@ -18,8 +18,8 @@ from registry.sync.source import NOT_READ, Source
 from registry.sync.status_server import Condition, serving
 from registry.sync.target_registry import TargetRegistry
 
-# The interval at which a standby asks for the lease, and at which a failed request is
-# retried.
+# The interval at which a standby process asks for the sync's lease, and at which a
+# failed request is retried.
 RETRY_S = 1.0
 # The shortest time between two reconciliations, so that a burst of events is written
 # together.

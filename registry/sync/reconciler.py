@@ -4,7 +4,8 @@
 2. New copies are written before old ones end, so that a service that moves is never
    empty. But a former leader loses its tag first, so that there are never two leaders.
 3. If the registry refuses a new copy, the reconciler keeps the old copies that the new
-   one might replace, unless the source reports the new copy as unhealthy.
+   one might replace. It does not keep them if the source reports the new copy as
+   unhealthy.
 4. The reconciler keeps no state on disk. The response to each report has a checksum of
    the copies. If that is not the expected checksum, the reconciler reads the copies
    again. So it notices a restore, a copy that was deregistered, and a write with an
@@ -75,7 +76,8 @@ class Reconciler:
         # True until the registry has accepted a report with the source's identity.
         self._must_report = not is_dry_run
         self._reported_identity = source.identity
-        # True while the copies equal the last listing, except for those refused.
+        # True while the registry's copies match the last listing, apart from the copies
+        # that were refused.
         self._is_in_step = False
         self._refused: dict[str, tuple[WantedInstance, CopyRemark]] = {}
         self._duplicates: list[str] = []
@@ -226,12 +228,12 @@ class Reconciler:
             return is_same
         if not wanted.machine:
             return not known.machine
-        # Accept a copy that has more machine names than we know now: the sync may not
-        # find all addresses while its machine boots.
+        # Accept a copy that has more machine names than the sync has found now. While
+        # its machine boots, the sync may not find all addresses.
         return set(known.machine).issuperset(wanted.machine)
 
     def _by_id(self, wanted: Sequence[WantedInstance]) -> dict[str, WantedInstance]:
-        """Index the wanted copies by id. On a clash, prefer the one already listed."""
+        """Index the wanted copies by id. If two share an id, prefer the listed one."""
         found: dict[str, WantedInstance] = {}
         self._duplicates = []
         for one in wanted:
@@ -250,7 +252,7 @@ class Reconciler:
     def _without_rivals(
         self, wanted: dict[str, WantedInstance], listing: SourceListing
     ) -> dict[str, WantedInstance]:
-        """Leave out wanted copies that have the id of a copy that must be kept."""
+        """Leave out each wanted copy whose id belongs to a copy that must be kept."""
         kept = {
             service_id
             for service_id, known in self._known_in(listing).items()
@@ -267,8 +269,9 @@ class Reconciler:
         undecided: set[object] = set()
         for one, remark in self._refused.values():
             if remark.code != SelfRegistered.code and not one.health_problem:
-                # The copies that a refused copy would replace normally stay. If the
-                # catalog is full, they are removed to make room for the new copy.
+                # If a new copy is refused, the old copies that it would replace
+                # normally stay. But if it was refused because the catalog is full, they
+                # are removed to make room for it.
                 is_full = remark.code in _FULL
                 undecided |= {one.service_id} if is_full else _traits(one.as_copy())
         return [
@@ -305,8 +308,9 @@ class Reconciler:
             remarks = await self._write((), [one.service_id for one in batch], crashed)
             refused = {one.service_id for one in remarks}
         for known in batch:
-            # Forget the copy even if its removal was refused. The registry hides a copy
-            # that this token may not remove, and reports it as a problem.
+            # Forget the copy even if its removal was refused. If this token may not
+            # remove a copy, the registry hides that copy from the sync, and reports a
+            # problem.
             self.known.pop(known.service_id, None)
             if known.service_id not in refused:
                 self._on_change(Change("removed", known))
@@ -328,7 +332,7 @@ class Reconciler:
 
 
 def _traits(copy: Copy) -> set[object]:
-    """Return values that link a copy to an edited version of its definition.
+    """Return values by which to recognize a copy after its definition is edited.
 
     After an edit, the old and the new copy usually share at least one of these values.
     """

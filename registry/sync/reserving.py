@@ -13,7 +13,7 @@ class Reserved:
     """A cache of the registry's reserved names. Only the reconciler changes it."""
 
     def __init__(self) -> None:
-        # The owner of each reserved name, such as a namespace.
+        # Maps each reserved name to its owner, which may be a namespace, for example.
         self.owners: Mapping[str, str] = {}
         # The sync's copies. Their origins show whose instances are currently listed
         # under each name.
@@ -31,21 +31,24 @@ class Reserved:
     async def follow(
         self, target: TargetRegistry, sync: str, checksum: int | None
     ) -> None:
-        """Read the names again if the checksum in a report's response has changed."""
+        """Reread the reserved names if the registry has sent a new checksum."""
         if checksum != self._checksum:
             self.owners = await target.names(sync) if checksum else {}
             self._checksum = checksum
         self._tried.clear()
 
     async def look(self, target: TargetRegistry, sync: str) -> None:
-        """Read the names without sending a report, which a dry run must not send."""
+        """Read the reserved names for a dry run, which must not send a sync report."""
         with suppress(Refused):  # A replica of 0.3.0 has no reserved names.
             self.owners = await target.names(sync)
 
     async def reserve(
         self, target: TargetRegistry, sync: str, term: int, owners: Mapping[str, str]
     ) -> None:
-        """Reserve the names that are still free. The next report reads the result."""
+        """Reserve the names that are still free.
+
+        The result is read after the sync's next report to the registry.
+        """
         missing = [item for item in owners.items() if item[0] not in self.owners]
         if not (missing and self.is_possible):
             self.problems = []

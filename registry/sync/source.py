@@ -36,8 +36,8 @@ class Source(ABC):
         self.identity = ""
         # Why there is no current list; empty if there is one.
         self.error = NOT_READ
-        # Why a part of the source cannot be read. ``listing`` keeps the copies from
-        # that part.
+        # Why a part of the source cannot be read. ``listing`` keeps the copies that
+        # came from that part.
         self.partial_error = ""
         # When the current ``error`` or ``partial_error`` began.
         self.failed_at_s = time.monotonic()
@@ -60,15 +60,15 @@ class Source(ABC):
     def deposed(
         self, listing: SourceListing, copies: Iterable[Copy]
     ) -> list[WantedInstance]:
-        """Return the copies that must lose the tag ``leader``, minus the tag."""
+        """Return the copies that must lose the tag ``leader``, already without it."""
         return []
 
     def report_fields(self) -> dict[str, object]:
-        """Return the fields that this source adds to each report, or replaces."""
+        """Return the fields to add or override in each of the sync's reports."""
         return {}
 
     def recall(self, copies: Iterable[Copy]) -> None:
-        """Receive the registry's copies, which an earlier process may have made."""
+        """Take note of the registry's copies; an earlier process may have made them."""
         return
 
     async def while_writing(self, target: TargetRegistry) -> None:

@@ -28,8 +28,8 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
     origin: str
     # The body of ``POST /register``.
     body: Mapping[str, object]
-    # Why the instance must not be called now. Empty if it is healthy, or if its checks
-    # decide.
+    # Why the instance must not be called now. Empty if it is healthy, or if its health
+    # checks decide its status.
     health_problem: str
     # A hash that changes whenever one of the fields above does.
     digest: str
@@ -49,7 +49,8 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
     ) -> Self:
         """Build an instance. ``key`` is unique in the sync, and survives restarts.
 
-        Unless the body has a ``service_id``, the id is the key's first part and a hash.
+        If the body has no ``service_id``, the id consists of the first item of ``key``
+        and a hash.
         """
         origin, health_problem = stored(origin), stored(health_problem)
         service_id = str(body.get("service_id") or unique_name(key[0], sync, *key))
@@ -63,7 +64,7 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
         return isinstance(tags, list) and any(is_leader_tag(str(tag)) for tag in tags)
 
     def on(self, *machine: str) -> Self:
-        """Return this instance, with ``machine`` set to these names and its host.
+        """Return this instance with ``machine`` set to these names plus its ``host``.
 
         Empty names are left out.
         """
@@ -125,7 +126,7 @@ class SourceListing:
     # copies from that origin are kept. The argument is the origin after ``stored`` has
     # shortened it.
     keeps: Callable[[str], bool] = lambda _origin: False
-    # Remarks for the log, such as a field that has no effect.
+    # Warnings for the log, for example about a field that has no effect.
     warnings: Sequence[str] = ()
     # The service names to reserve. Maps each name to its owner: a part of the source,
     # such as a namespace.
@@ -133,8 +134,8 @@ class SourceListing:
     # Given the origin of a copy that ends, describes how its program crashed. Returns
     # '' for a clean stop.
     crash_of: Callable[[str], str] = lambda _origin: ""
-    # Returns True for an origin whose wanted instance is incomplete, so that the
-    # existing copy may have more fields. The existing copy is then replaced only if the
+    # Returns True for an origin whose wanted instance is incomplete. The existing copy
+    # may then have more fields than the wanted instance, so it is replaced only if the
     # instance's health has changed.
     lacks_details: Callable[[str], bool] = lambda _origin: False
     # The ids that this listing covers, or None for all. See ``partial_listing``.

@@ -24,7 +24,7 @@ class Condition:
     partial_error: str
     registry_error: str
     problem_count: int
-    # How many copies had each result.
+    # For each result of a write, such as "removed", the number of copies.
     changes: Mapping[str, int]
 
 

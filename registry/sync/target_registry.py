@@ -144,7 +144,7 @@ def is_too_large(wanted: WantedInstance) -> bool:
 
 
 def batches(put: Sequence[WantedInstance]) -> Iterator[list[WantedInstance]]:
-    """Split copies into requests."""
+    """Split copies into batches that each fit into one request."""
     batch: list[WantedInstance] = []
     size_bytes = 0
     for wanted in put:

@@ -6,7 +6,7 @@
 The diagram shows the stages of an event. `Shipped` is the command that tells the
 catalog which events it no longer needs to keep. Every replica gets the same events, and
 only the leader writes them. If the log is shipped, the catalog keeps each event until
-it is on disk in the leader's spool. So a new leader can begin with the events that its
+it is on disk in the leader's spool. So a new leader can first write the events that its
 predecessor may have lost. An event that is written twice has the same ``event_id`` and
 ends up as one row.
 """
@@ -92,7 +92,7 @@ class CatalogEventLogger(Listener):
         *,
         logs_registrations: bool = True,
     ) -> None:
-        """``write`` gets each event. If the log is shipped, it also gets an id.
+        """``write`` gets each event, and also the event's id if the log is shipped.
 
         ``make_safe`` returns True once everything written survives the end of this
         process and of its machine. It is None if the log is not shipped.
@@ -147,7 +147,7 @@ class CatalogEventLogger(Listener):
             self._waiting.clear()
 
     def _take_over(self) -> None:
-        """Begin with the events that the former leader may have lost."""
+        """Queue the events that the former leader may have lost."""
         kept = self._machine.events
         self._lost = kept.lost
         self._waiting.extend(kept.entries)
@@ -172,8 +172,8 @@ class CatalogEventLogger(Listener):
                 self._written_upto = position if is_whole else position - 1
                 self._has_written.set()
                 if unsafe >= MAX_UNSAFE and self._make_safe is not None:
-                    # Wait until the lines are on disk, or the spool's queue would
-                    # overflow.
+                    # Wait until the lines are on disk. Otherwise the spool's queue
+                    # would overflow.
                     await self._make_safe()
                     unsafe = 0
                 if waiting:

@@ -1,8 +1,8 @@
 """A replica's counters: plain numbers that only the event loop changes.
 
 Counting is one addition without a lock. `metrics.py` shows the numbers when they are
-scraped. Every label has a bounded number of values: routes are templates, and causes,
-results and codes are constants of this project.
+scraped. Every label has a bounded number of values: HTTP paths are counted by their
+templates, and causes, results and codes are constants of this project.
 """
 
 from bisect import bisect_left
@@ -23,8 +23,9 @@ OTHER_METHOD = "other"
 MAX_SERVICES = 1_000
 OTHERS = "(others)"
 
-# A background task counts as failing for this long after a failure. A task that keeps
-# failing may run for a whole health check interval between its failures.
+# A background task counts as failing for this long after a failure. The time is long
+# because a task that keeps failing may run for a whole health check interval between
+# two failures.
 TASK_FAILING_S = 300.0
 
 LATENCY_BOUNDS_S = (
@@ -74,7 +75,7 @@ class Counters:
     """Counts what other parts of the replica observe. No method blocks or raises."""
 
     def __init__(self) -> None:
-        # By the name of the metric.
+        # The counters and the histograms, each by the name of its metric.
         self.counts: dict[str, Counts] = {}
         self.histograms: dict[str, Histogram] = {}
 
@@ -120,13 +121,17 @@ class Counters:
     def observe_request(
         self, method: str, route: str, status: int, count: int = 1
     ) -> None:
-        """Count answered requests. ``route`` is a template, so labels are bounded."""
+        """Count answered requests.
+
+        ``route`` is the template of the request's path, so that the label has a bounded
+        number of values.
+        """
         if method not in METHODS:
             method = OTHER_METHOD
         _add(self._requests, method, route, _STATUS_CLASSES[status // 100], count=count)
 
     def observe_latency(self, method: str, route: str, latency_s: float) -> None:
-        """Count how long a request took. ``route`` is a template."""
+        """Record how long a request took. ``route`` is the template of its path."""
         key = (method if method in METHODS else OTHER_METHOD, route)
         _observe(self._request_latencies, key, latency_s)
 
@@ -175,7 +180,7 @@ class Counters:
         _add(self._evictions, cause, count=count)
 
     def observe_task_failure(self, task: str) -> None:
-        """Count one failure of a background task, which starts again."""
+        """Count one failure of a background task. Such a task is started again."""
         _add(self._task_failures, task)
         self._task_failed_s = perf_counter()
 
@@ -189,7 +194,7 @@ class Counters:
         _add(self._eviction_holds)
 
     def observe_opinion(self, result: str) -> None:
-        """Count one repeated probe that gives a replica a second opinion."""
+        """Count one probe that was repeated to give a replica a second opinion."""
         _add(self._opinions, result)
 
     def observe_revivals(self, count: int) -> None:
@@ -212,7 +217,7 @@ class Counters:
         _add(self._no_instance, reason)
 
     def observe_panic(self) -> None:
-        """Count one pick of an ejected instance, because there was no other."""
+        """Count one pick that chose an ejected instance because no other was left."""
         _add(self._panic_picks)
 
     def observe_report(self, outcome: str, count: int) -> None:
@@ -220,7 +225,7 @@ class Counters:
         _add(self._reports, outcome, count=count)
 
     def observe_transition(self, before: str, after: str, reason: str) -> None:
-        """Count one change of a breaker that this leader made."""
+        """Count one change of a breaker's state, made by this replica as the leader."""
         _add(self._transitions, before, after, reason)
 
 
@@ -262,8 +267,9 @@ class SyncTimes:
     def p99_s(self) -> float | None:
         """Return the 99th percentile of recent fsyncs, or None if there were none.
 
-        With fewer than a hundred fsyncs, it returns the second longest. A single slow
-        fsync, as on a busy machine at startup, says nothing about the disk.
+        With fewer than a hundred fsyncs, this returns the second longest and not the
+        longest. A single slow fsync, which can happen on a busy machine at startup,
+        says nothing about the disk.
         """
         since_s = self._now_s() - RECENT_S
         took = sorted(took_s for at_s, took_s in self._recent if at_s >= since_s)

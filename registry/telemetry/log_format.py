@@ -131,7 +131,7 @@ def json_line(line: Mapping[str, object]) -> str:
 
 
 def bounded(value: object, depth: int = 0) -> object:
-    """Return ``value`` with JSON types and a limited size, or else as text."""
+    """Return ``value`` with a limited size and only JSON types, or else as text."""
     try:
         if isinstance(value, str):
             return safe_text(value)
@@ -178,8 +178,8 @@ def timestamp(at_ms: int) -> str:
     return f"{_second(at_ms // 1000)}.{at_ms % 1000:03}Z"
 
 
-# Cache more than one second's text, as events carry times from the clocks of different
-# replicas.
+# Cache the texts of several seconds, because events carry times from the clocks of
+# different replicas.
 @lru_cache(16)
 def _second(at_s: int) -> str:
     return datetime.fromtimestamp(at_s, UTC).isoformat().removesuffix("+00:00")

@@ -30,7 +30,8 @@ class LineWriter:
     """A bounded queue of lines, and the thread that writes them.
 
     Invariant: it holds at most ``max_lines`` lines and ``max_bytes`` bytes, including
-    those being written, and one more line that reports a loss.
+    the lines that are being written. Beyond that, it may hold one line that reports a
+    loss.
     """
 
     def __init__(
@@ -43,7 +44,7 @@ class LineWriter:
         name: str = "log-lines",
         gather_s: float = 0.0,
     ) -> None:
-        """``write`` may block and raise. ``dropped`` renders the report of a loss.
+        """``write`` may block and raise. ``dropped`` renders the line about a loss.
 
         After a burst of lines, the thread waits ``gather_s`` for more lines to collect,
         because waking the thread costs as much CPU as writing ten lines.
@@ -102,7 +103,8 @@ class LineWriter:
     def _is_half_empty(self) -> bool:
         """True if at least half of the queue is free.
 
-        A loss is reported only then, so that one line covers the whole loss.
+        Dropped lines are reported only when this is true, so that one log line can
+        cover them all.
         """
         return (
             len(self._queue) <= self._max_lines // 2

@@ -2,7 +2,7 @@
 
 A line has ``timestamp`` (RFC 3339, UTC), ``level``, ``service``, ``message`` and
 ``node_id``, then the event's own fields. Structlog loggers of this project and the
-standard loggers of libraries all end here.
+standard loggers of libraries all write through this module.
 
 Logging must never break or block a replica, so nothing here raises or waits: the size
 of a line is limited (``log_format``), and a line that cannot be written is dropped
@@ -10,7 +10,7 @@ of a line is limited (``log_format``), and a line that cannot be written is drop
 
 Usage: ``log = structlog.get_logger()``; ``log.info("Constant message", key=value)``.
 
-Log shipping gets a copy of each line (``copy_to``), always as JSON, with a unique
+Log shipping also gets each line (see ``copy_to``), always as JSON, with a unique
 ``event_id`` and a ``seq`` that increases by one.
 """
 
@@ -48,7 +48,7 @@ def configure(
 ) -> None:
     """Send all logs of this process to ``stream``. Called once, at start.
 
-    ``log_format`` auto means console on a terminal, else json.
+    The ``log_format`` "auto" means "console" on a terminal, and "json" otherwise.
     """
     threshold = _LEVELS.get(level, logging.INFO)
     console = log_format == "console" or (log_format == "auto" and _is_terminal(stream))
@@ -222,4 +222,4 @@ def _is_terminal(stream: TextIO) -> bool:
 
 
 def _no_logger(*_args: object) -> None:
-    """Return no logger. None is needed, as LineSink writes each line itself."""
+    """Return None. structlog needs no logger, as LineSink writes each line itself."""

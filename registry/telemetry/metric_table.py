@@ -482,7 +482,8 @@ GROUPS: dict[str, dict[str, Row]] = {
     },
 }  # fmt: skip
 
-# The reference page begins with these questions, each with the metric that answers it.
+# The document docs/reference/metrics.md begins with these questions, each with the
+# metric that answers it.
 FIRST_QUESTIONS = {
     "Is there a leader?": "registry_raft_is_leader",
     "Does a replica have a problem?": "registry_degraded",
@@ -506,9 +507,9 @@ def _codes(kind: type[RegistryError]) -> tuple[str, ...]:
     return tuple(dict.fromkeys((kind.code, *below)))
 
 
-# The known label values of counters with one label. These series start at 0. Otherwise
-# Prometheus would miss their first event, since it sees an increase only between two
-# samples.
+# For counters that have one label: the known values of that label. The series for these
+# values start at 0. Otherwise Prometheus would miss their first event, since it sees an
+# increase only between two samples.
 KNOWN_VALUES: dict[str, tuple[str, ...]] = {
     "registry_requests_shed_total": (
         "handshake", "batch", "registration", "lock", "costly",

@@ -37,8 +37,8 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 # message at least once a second.
 PEER_SILENT_S = 5.0
 # A service in panic mode is not counted in `registry_panic` if a failover takes its
-# calls. A scrape checks at most this many services for a failover, because a scrape
-# cannot yield to the event loop.
+# calls. A scrape looks for a failover in at most this many services, because it cannot
+# yield to the event loop.
 MAX_EXCUSED_PANICS = 100
 
 Source = Callable[[], Mapping[str, float]]
@@ -113,8 +113,8 @@ class Metrics(Counters, Collector):
                 yield _number(name, value)
 
     def _catalog_families(self) -> Iterator[Metric]:
-        # Report no instance counts until this replica has caught up, as its catalog may
-        # still be empty (invariant I10 in architecture.md).
+        # Leave out the instance counts until this replica has caught up, as its catalog
+        # may still be empty (invariant I10 in architecture.md).
         caught_up = self._view().caught_up
         catalog = self._catalog
         seen = {"registry_services_total": catalog.instances.count}
@@ -206,7 +206,7 @@ def _lags(view: ClusterView, others: Iterable[MemberView]) -> dict[str, int]:
 
 
 def _with_errors(requests: Counts) -> Counts:
-    """Add a zero 5xx series for each route, so that Prometheus sees the first error."""
+    """Add a 5xx series of 0 for each path, so that Prometheus sees the first error."""
     return {(method, route, "5xx"): 0 for method, route, _ in requests} | requests
 
 

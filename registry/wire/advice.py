@@ -1,8 +1,8 @@
 """Advice for operators: one table with what to try for each problem code.
 
-`registry why` and `registry doctor` take their advice from here, and a test compares it
-with the alerts, so that they do not contradict each other. ``str.format`` fills in the
-names in braces.
+`registry why` and `registry doctor` take their advice from here, and a test compares
+this advice with the alerts, so that the two do not contradict each other.
+``str.format`` fills in the names in braces.
 """
 
 from registry.wire.findings import Finding
@@ -137,7 +137,7 @@ _NO_LEAK = (
 _NETWORK = "can the registry's machines reach {address}?"
 
 ADVICE = {
-    # The cluster: found by comparing what its replicas say.
+    # Problems of the cluster, which are found by comparing what its replicas say.
     "cluster_replaced": "restore a snapshot:"
     " docs/operations/recovery.md#restore-a-snapshot. Or"
     " wait for the services to register again, restart those that do not, and set the"
@@ -327,7 +327,7 @@ ADVICE = {
     "leak_unnamed": "find the client with `registry audit`, and ask its owner whether"
     " these leak. No prefix covers such names, so `registry purge` removes them in"
     " parts",
-    # One replica: the codes in its `degraded`.
+    # Problems of one replica, by the codes in its `degraded`.
     "disk_failed": "replace the disk. Start the replica with an empty one only while"
     " the others have a leader",
     "disk_hangs": "look at that disk and its connection; the other replicas go on",

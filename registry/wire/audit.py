@@ -36,7 +36,8 @@ class AuditCoverage(Struct):
     # For each requested kind: the list has all matching records after this time.
     complete_after: dict[str, Time]
     started_at: Time
-    # The number of refusals, of any client, that came too fast to be recorded.
+    # The number of refused requests, from all clients, that came too fast to be
+    # recorded.
     refusals_left_out: int
     # False if the replica runs without tokens. It then records no changes of the kind
     # ``write``.

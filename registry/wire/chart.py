@@ -2,8 +2,8 @@
 
 import msgspec
 
-# The change is passed in an environment variable rather than an option, so that an
-# older image ignores it.
+# The Helm chart passes the planned change in this environment variable. It does not use
+# an option, so that an older image simply ignores the change.
 VARIABLE = "CHART_CHANGE"
 
 

@@ -17,8 +17,8 @@ NEEDS_NO_DISK = 2**53 - 1
 
 HealthStatus = Literal["healthy", "starting", "stopping", "unhealthy"]
 SnapshotReaders = Literal["backup", "discover", "anyone"]
-# How replicas authenticate each other. A loopback connection may use neither a
-# certificate nor a key.
+# How replicas authenticate each other. A loopback connection is allowed to work without
+# a certificate and without the Raft key.
 Credential = Literal["certificate", "key"]
 SecuredBy = Literal["certificate", "key", ""]
 
@@ -26,7 +26,7 @@ SecuredBy = Literal["certificate", "key", ""]
 # These two enums repeat values of `cluster.status`, because the command line must not
 # import `cluster`.
 class WaitingCode(StrEnum):
-    """The values of ``waiting_code`` that findings depend on."""
+    """The values of ``waiting_code`` on which some diagnosis depends."""
 
     FOUNDING = "founding"
     LEADER = "leader"
@@ -35,7 +35,7 @@ class WaitingCode(StrEnum):
 
 
 class TroubleCode(StrEnum):
-    """The values of ``trouble_codes`` that findings depend on."""
+    """The values of ``trouble_codes`` on which some diagnosis depends."""
 
     HELLO_REFUSED = "hello_refused"
     NOT_AUTHENTICATED = "not_authenticated"
@@ -113,7 +113,7 @@ class ReadReplica(Member):
 
 
 class PartlyReachable(Struct, frozen=True):
-    """An instance that the leader cannot reach, while most replicas can."""
+    """An instance that most replicas can reach, but the leader cannot."""
 
     name: str
     host: str
@@ -123,7 +123,7 @@ class PartlyReachable(Struct, frozen=True):
 
 
 class ClusterFinding(Finding, frozen=True, gc=False):
-    """A finding about one replica; about the whole cluster, if ``node_id`` is empty."""
+    """A finding about one replica, or about the cluster if ``node_id`` is empty."""
 
     node_id: str = ""
 
@@ -189,8 +189,9 @@ class XdsPort(Struct, frozen=True, gc=False):
 class CpuLimit(Struct):
     """The replica's CPU limit.
 
-    `throttled_share` is the share of the kernel's periods in the last 30 s in which the
-    replica reached the limit, and was stopped.
+    The kernel enforces the limit in short periods. `throttled_share` is the share of
+    those periods, over the last 30 s, in which the replica reached the limit and was
+    paused.
     """
 
     cores: float
@@ -208,14 +209,14 @@ class LastBackup(Struct, frozen=True, gc=False):
 class Cluster(Struct):
     """The cluster, as the replica that answers sees it.
 
-    `reasons` explains the codes in `degraded` that concern keys, tokens and
-    certificates. `open` is true if other machines need neither a token nor a
-    certificate. `raft_security` is what this replica accepts from its peers.
-    `client_address` is where the request came from. Only the leader fills
+    `reasons` explains those codes in `degraded` that concern keys, tokens and
+    certificates. `open` is true if clients on other machines need neither a token nor a
+    certificate. `raft_security` is the authentication that this replica accepts from
+    its peers. `client_address` is where the request came from. Only the leader fills
     `partly_reachable`. `waiting_code` is the machine-readable form of `waiting_for`.
-    `outdated_peers` has the sorted ids of the voters that this replica's
-    SERVICE_REGISTRY_PEERS lacks, or lists with an outdated address. `non_members` has
-    the ids of the replicas that keep connecting, but are not members.
+    `outdated_peers` has the sorted ids of the voters that are missing from this
+    replica's SERVICE_REGISTRY_PEERS, or have an outdated address there. `non_members`
+    has the ids of the replicas that keep connecting, but are not members.
 
     `read_replicas` has the connected read replicas, which are not in `members`. A read
     replica sets `is_read_replica`, names its `feeder`, always lists itself, and shows
@@ -275,10 +276,11 @@ class Cluster(Struct):
 
 
 class Activity(Struct):
-    """Samples of the last minutes, oldest first. ``at`` is the end of the newest.
+    """Samples of the last minutes, oldest first.
 
-    `requests` is the number of requests per second. `refused` is the rate of those with
-    a 4xx status, and `errors` of those with a 5xx. Null means that the replica was
+    ``at`` is the time at which the newest sample ends. `requests` is the number of
+    requests per second. `refused` is the rate of requests with a 4xx status, and
+    `errors` is the rate of those with a 5xx status. Null means that the replica was
     paused. The percentiles leave out streams and blocking queries, and are also null if
     there was no request.
     """
@@ -296,10 +298,10 @@ class Activity(Struct):
 class Access(Struct):
     """The permissions of the client. With `admin`, it may do everything.
 
-    Each list has names, or prefixes that end in `*`. `lock` names locks, `link` names
-    datacenters, `read_keys` and `write_keys` name keys, and the others name services.
-    `page_writes` says why the console may not write at this address, and is empty if it
-    may.
+    Each list has names, or prefixes that end in `*`. The entries are locks in `lock`,
+    datacenters in `link`, keys in `read_keys` and `write_keys`, and services in the
+    other lists. `page_writes` says why the console may not write at this address, and
+    is empty if it may.
     """
 
     tokens: bool
@@ -324,8 +326,8 @@ class SnapshotAccess(Struct):
     may discover all services) or `anyone`.
 
     `exposed` names up to 10 services whose checks have headers, a body, a password or a
-    query. It is empty if the readers are `backup`. `keys_left_out` counts the keys that
-    snapshots lack if the readers are `discover`.
+    query. It is empty if the readers are `backup`. If the readers are `discover`,
+    snapshots lack the key-value store's keys, and `keys_left_out` counts those keys.
     """
 
     readers: SnapshotReaders

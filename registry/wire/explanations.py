@@ -58,7 +58,7 @@ class History(Struct):
 class Change(Transition):
     """One change of a status, and the service that it belongs to."""
 
-    # This field is sent first, as the inherited ones are keyword-only.
+    # This field comes first in the JSON, because the inherited fields are keyword-only.
     service_name: str
 
 
@@ -244,7 +244,7 @@ class RefusedToken(Struct):
 class RefusedTokens(Struct):
     """The known tokens that this replica has refused in the last 150 seconds.
 
-    `hidden` counts those whose names you may not see.
+    `hidden` counts the refused tokens whose names you may not see.
     """
 
     tokens: Essential[list[RefusedToken]]

@@ -107,7 +107,7 @@ Table = Sequence[Field[Any]]
 
 
 class Reading(Struct, gc=False):
-    """The state of validating one object. Subclasses add what their checks need."""
+    """The state of one object's validation. Subclasses add what their checks need."""
 
     sent: Mapping[str, object]
     # The values of the rows that were checked so far.
@@ -140,9 +140,9 @@ def reordered[Row: Field[Any]](
 
     Each item of ``first`` is a row, or the name of a row.
 
-    A request's rows may be needed in two orders, and clients can depend on both.
-    Generated code follows the order in the OpenAPI document. An error names the first
-    wrong field in the order in which the fields are checked.
+    A request's rows may be needed in two different orders, and clients can depend on
+    both. One is the order in the OpenAPI document, which generated code follows. The
+    other is the order of validation, which decides which wrong field an error names.
     """
     by_name = {field.name: field for field in table}
     rows = [by_name.pop(row) if isinstance(row, str) else row for row in first]

@@ -19,11 +19,11 @@ class Written(Struct):
 
 
 class HostWritten(Struct):
-    """The number of instances on the host that were changed.
+    """How many of the host's instances were changed.
 
-    `none_healthy` names up to 100 of the host's services that have no healthy instance
-    here. The field is missing if the replica could not determine those services in
-    time.
+    `none_healthy` names up to 100 of the host's services: those that have no healthy
+    instance in this registry. `none_healthy` is missing if the replica could not
+    determine those services in time.
     """
 
     host: str
@@ -124,13 +124,13 @@ class RoutedInstance(OtherInstance, kw_only=True):
 class Routing(Struct):
     """A service's policy and instances, for clients that pick by themselves.
 
-    `policy` omits `breaker` and all defaults, and is null if nothing is left.
-    `starting` has the milliseconds since each address in slow start became available.
-    `vacated` has each `[host, port]` at which a failover must not call a remote
-    instance. The top-level `breaker` has the policy's `error_statuses` and
-    `ignore_statuses`, unless they are the defaults. `breaker_settings` has all changed
-    fields of the policy's `breaker`. The policy's `timeout_ms` and `explicit` are
-    top-level fields, too.
+    `policy` omits `breaker` and all defaults, and is null if it has no other fields.
+    For each address that is in slow start, `starting` has the milliseconds since that
+    address became available. `vacated` has each `[host, port]` at which a failover must
+    not call a remote instance. The top-level `breaker` has the policy's
+    `error_statuses` and `ignore_statuses`, unless they are the defaults.
+    `breaker_settings` has all changed fields of the policy's `breaker`. The policy's
+    `timeout_ms` and `explicit` are top-level fields, too.
     """
 
     service_name: str
@@ -145,7 +145,7 @@ class Routing(Struct):
 
 
 class Explained(Shown, kw_only=True):
-    """The fields of a present registration in the responses for operators."""
+    """The fields of a current registration, as responses for operators show them."""
 
     service_name: str
     cause: str | UnsetType = UNSET
@@ -171,7 +171,7 @@ class Registered(Explained, kw_only=True):
 
 
 class Registrations(Struct):
-    """Registrations, sorted by id. ``next`` is the ``after`` of the next page."""
+    """Registrations, sorted by id. To get more, pass ``next`` as ``after``."""
 
     service_name: str
     total: int
@@ -180,11 +180,11 @@ class Registrations(Struct):
 
 
 class ServiceCounts(Struct):
-    """The number of a service's instances, including those of `failed_over_to`.
+    """A service's instance counts, including stand-ins from `failed_over_to`.
 
     `barred` counts registrations that are blocked from a name, because another token's
-    service had that name first. `barred_by` is the other service that this name also
-    refers to, if letter case or a port suffix is ignored.
+    service had that name first. This service's name may also match another service if
+    letter case or a port suffix is ignored. `barred_by` is then that other service.
     """
 
     service_name: Essential[str]
@@ -197,7 +197,7 @@ class ServiceCounts(Struct):
 
 
 class Services(Struct):
-    """Services, sorted by name. ``next`` is the ``after`` of the next page."""
+    """Services, sorted by name. To get more, pass ``next`` as ``after``."""
 
     services: Essential[list[ServiceCounts]]
     next: str | UnsetType = UNSET

@@ -31,7 +31,7 @@ class KeyName(Struct):
 
 
 class Keys(Struct):
-    """A page of folders and keys.
+    """One part of a list of folders and keys.
 
     `whole` is false if there may be keys here that the client may not read.
     """
@@ -45,10 +45,12 @@ class Keys(Struct):
 class KeySession(Struct):
     """A session. `owner` is the name of the token that has created it.
 
-    `owner` is hidden as `another client` unless the reader's token has that name, may
-    discover a service of that name, or may write the session's keys.
+    The reader sees the real `owner` only if the reader's token has that name, may
+    discover a service of that name, or may write the session's keys. Otherwise `owner`
+    is `another client`.
 
-    The session holds `key_count` keys. `keys` has the first ten readable ones.
+    The session holds `key_count` keys. `keys` has the first ten of them that the reader
+    may read.
     """
 
     id: Essential[str]
@@ -65,7 +67,10 @@ class KeySession(Struct):
 
 
 class Sessions(Struct):
-    """A page of sessions. It is empty for a client that may read no key."""
+    """One part of the list of sessions.
+
+    It is empty for a client that may not read any key.
+    """
 
     sessions: Essential[list[KeySession]]
     next: str | UnsetType = UNSET

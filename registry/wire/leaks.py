@@ -1,4 +1,4 @@
-"""The responses for finding and purging what fills the shared limits."""
+"""The responses about what fills the shared limits, and about purging it."""
 
 from typing import Literal
 
@@ -30,9 +30,9 @@ class PurgePreview(Struct):
     """What a purge with this `index` would remove: the `selected` entries.
 
     The entries in `in_use` also match, but are selected only with `force`. `unnumbered`
-    has the selected entries without a number after the prefix. `services` has the
-    services that would lose an entry, and `called` has the ones among them that have
-    had a caller lately.
+    has those selected entries whose names have no number after the prefix. `services`
+    has the services that would lose an entry, and `called` has the ones among them that
+    have had a caller lately.
     """
 
     index: Essential[int]

@@ -11,17 +11,19 @@ FillerKind = Literal[
     "", "services", "machines", "policies", "keys", "sessions", "locks", "syncs",
     "address",
 ]  # fmt: skip
-# A name suggests a leak if it accounts for at least this share of the growth of a
-# limit's use. If the growth is not known, its share of the total use counts.
+# A name suggests a leak if it accounts for at least this share of the growth in a
+# limit's use. If the growth is not known, the name's share of the total use is compared
+# instead.
 LEAK_SHARE = 0.25
 
 
 class LimitUse(Struct, frozen=True, gc=False):
-    """How full one limit is. `used` can exceed `maximum` by the reserve.
+    """How full one limit is. Because of a reserve, `used` can exceed `maximum`.
 
     Once 80 % of the limit is used, `filler` says what fills it: a name, or a prefix
-    that ends with `*`. For sessions, `filler` is their `Name`, or else their node. It
-    is never a token's name. `filler_share` is the filler's estimated share of `used`.
+    that ends with `*`. For sessions, `filler` is their `Name`, or else their node.
+    `filler` is never a token's name. `filler_share` is the filler's estimated share of
+    `used`.
 
     For a limit on the replicated state, the filler is the name that dominates the
     latest growth, or else the name that uses the most. `growth_share` is the filler's

@@ -9,15 +9,16 @@ from registry.wire.reading import Essential
 
 
 class Lock(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One lock. While it is delayed, the fields are those of its former holder.
+    """One lock. While it is delayed, the holder's fields describe the former holder.
 
-    `client` is the name of the holder's token. In an election, that name is replaced by
-    `another client` unless the reader may discover that name, or register the service.
+    `client` is the name of the holder's token. In an election, the reader sees that
+    name only if it may discover a service of that name, or may register the election's
+    service. Otherwise `client` is `another client`.
     """
 
     name: Essential[str]
     state: Essential[Literal["held", "delayed", "free"]]
-    # The fencing token. Each later grant has a higher one.
+    # The fencing token. Each later grant of the lock has a higher token.
     fence: int | None = None
     # The name that the holder has given itself. The holder's id is never shown.
     holder: str | None = None

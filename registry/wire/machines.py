@@ -50,7 +50,7 @@ class ListedMachine(MachineSummary):
 
 
 class Machines(Struct):
-    """Machines, sorted by name. ``next`` is the ``after`` of the next page."""
+    """Machines, sorted by name. To get more, pass ``next`` as ``after``."""
 
     machines: Essential[list[ListedMachine]]
     next: str | UnsetType = UNSET
@@ -101,7 +101,7 @@ class MachineWritten(Struct):
 class FailingHost(Struct):
     """A host, with the numbers of its failing and of its lost instances.
 
-    `lost_services` and `lost_zones` have the first 50 names.
+    `lost_services` and `lost_zones` each have at most the first 50 names.
     """
 
     name: str

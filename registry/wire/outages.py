@@ -32,8 +32,9 @@ class DownService(Struct):
 
     service_name: Essential[str]
     since: Essential[Time]
-    # "ended" covers the problems `lost` and `crashing`, "failing" covers `unhealthy`
-    # and `calls_fail`, and "missed" covers `missed` and `unrouted`.
+    # A coarser form of `problem`. The reason "ended" covers the problems `lost` and
+    # `crashing`, "failing" covers `unhealthy` and `calls_fail`, and "missed" covers
+    # `missed` and `unrouted`.
     reason: Essential[Reason]
     cause: str
     cause_kind: CauseKind
@@ -55,7 +56,10 @@ class UnknownName(Struct):
 
 
 class OutageList(Struct):
-    """The services that are down, and the unknown names; newest first."""
+    """The services that are down, and requested names that no service has had.
+
+    The newest come first.
+    """
 
     down: Essential[list[DownService]]
     down_count: int
@@ -96,10 +100,10 @@ class Called(Struct, omit_defaults=True):
 class ServiceCallers(Struct):
     """A service's callers, and the services that it calls.
 
-    `has_more` is true if the list is incomplete because of a limit. `policy_failover`
-    is the service that currently gets this service's ordinary calls, because of the
-    policy. `notes` are for people, and mention Eureka and DNS only where callers use
-    them.
+    `has_more` is true if the list of callers is incomplete because of a limit.
+    `policy_failover` is the service that currently gets this service's ordinary calls,
+    because of the policy. `notes` are for people, and mention Eureka and DNS only if
+    some callers use those protocols.
     """
 
     service_name: str

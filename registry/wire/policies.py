@@ -12,7 +12,7 @@ _DATE_TIME = Meta(extra_json_schema={"format": "date-time"})
 
 
 class PolicyHeader(Struct):
-    """The fields that a response has before those of the policy itself."""
+    """The fields of a response that come before the fields of the policy itself."""
 
     service_name: str
     default: Annotated[bool, Meta(description="The service has no policy of its own")]
@@ -47,7 +47,7 @@ class OwnPolicies(Struct):
 
 
 class AppliedRoute(Struct):
-    """`applied` is the route that `registry apply` recorded, written as a policy."""
+    """The route that `registry apply` recorded. `applied` has it as a policy."""
 
     applied: Essential[dict[str, Any]]
 
@@ -55,12 +55,12 @@ class AppliedRoute(Struct):
 class ChangeOfPolicy(Struct):
     """One change, and the resulting `policy`. A null policy means the defaults.
 
-    `by` is the name of a token or an address, or empty if it is not known. That name is
-    replaced by `another client` unless the reader may discover that name, or set the
-    policy. `is_automatic` means that the leader has adapted the split of a release. For
-    an undo, `restores` is the position of the policy that was restored. The oldest item
-    in the list is the state before the other changes. If that state is the defaults,
-    its `position` may be 0, and `at` null.
+    `by` is the name of a token or an address, or empty if it is not known. The reader
+    sees the real name only if it may discover a service of that name, or may set the
+    policy. Otherwise `by` is `another client`. `is_automatic` means that the leader has
+    adapted the split of a release. For an undo, `restores` is the position of the
+    policy that was restored. The oldest item in the list is the state before the other
+    changes. If that state is the defaults, its `position` may be 0, and `at` null.
     """
 
     position: Essential[int]

@@ -4,8 +4,8 @@
 2. An unknown value of an enum or a literal stays a string. So compare with ``==``, and
    expect other values.
 3. A field gets its default if it is missing, or if it is null and its type does not
-   allow None. If it has no default, it gets its ``if_missing``, or else None, 0, False,
-   "" or no items.
+   allow None. If it has no default, it gets its ``if_missing`` value, or else an empty
+   value: None, 0, False, "" or an empty collection.
 4. A response is unreadable if it lacks an ``Essential`` field, or if a value has the
    wrong type. No item of a list is ever dropped.
 """
@@ -21,8 +21,8 @@ from msgspec import Meta, ValidationError, inspect
 # `_shape_of`.
 T = TypeVar("T")
 
-# Marks a field that every version sends, and whose empty value would mislead the
-# reader. A response without this field is unreadable.
+# Marks a field that every version sends. If the field is missing, an empty value in its
+# place would mislead the reader, so the response counts as unreadable.
 Essential = Annotated[T, Meta(extra={"if_missing": msgspec.NODEFAULT})]
 
 _JSON_TYPES: dict[type[inspect.Type], type] = {
@@ -112,7 +112,10 @@ def _fields(
 
 
 def _choices(shape: inspect.Type) -> dict[type, inspect.Type]:
-    """Map each JSON type to a union's member for it. ``object`` means any type."""
+    """Map each JSON type to the member of a union that has this type.
+
+    ``object`` stands for any type.
+    """
     if id(shape) not in _choices_by_id:
         _choices_by_id[id(shape)] = _find_choices(shape)
     return _choices_by_id[id(shape)]

@@ -32,7 +32,7 @@ class Breaker(Struct):
 
 
 class Breakers(Struct):
-    """Circuit breakers. ``next`` is the ``after`` of the next page."""
+    """Circuit breakers. To get more, pass ``next`` as ``after``."""
 
     breakers: Essential[list[Breaker]]
     next: str | UnsetType = UNSET
@@ -61,10 +61,11 @@ class PickedInstance(Struct, kw_only=True):
 class Candidate(Struct, kw_only=True):
     """An instance, and why it could not have been picked.
 
-    `reason` is its status, its breaker's state, `subset`, `filter`, `zone`, `weight`,
-    `excluded` or `skipped`. For an instance of another datacenter it may also be
-    `held_back` (its version is retired there), `remote` (the call is for the leader) or
-    `shared_address` (the service uses that address here).
+    `reason` is the instance's status, its breaker's state, `subset`, `filter`, `zone`,
+    `weight`, `excluded` or `skipped`. For an instance of another datacenter it may also
+    be `held_back` (its version is retired there), `remote` (the call is for the
+    service's leader, and such calls stay in this datacenter) or `shared_address` (the
+    service uses the same address in this datacenter).
     """
 
     service_id: str
@@ -116,7 +117,10 @@ class Picks(Struct):
 
 
 class TrialPermit(Struct):
-    """The permit for one trial call. It is empty if this replica has none now."""
+    """The permit for one trial call.
+
+    Empty if this replica has no permit to give now.
+    """
 
     pick: str | UnsetType = UNSET
     lease_ms: int | UnsetType = UNSET
@@ -130,15 +134,15 @@ class ReportAnswer(Struct, frozen=True, gc=False):
     accepted: int = 0
     # Reports that name a pick or an instance that does not exist, or no longer exists.
     unknown: int = 0
-    # Reports whose instance is ejected or gone, or whose breaker changed since the
-    # pick.
+    # Reports that were ignored because the instance is ejected or gone, or because its
+    # breaker has changed since the pick.
     ignored: int = 0
     # Reports that were forwarded to the replica that made the pick.
     forwarded: int = 0
     # Reports about picks that have been reported before.
     duplicates: int = 0
-    # Maps each service to the time after which a call to it counts as overdue. Sent
-    # only for reports with counts.
+    # Maps each service to the time after which a call to it counts as overdue. This is
+    # sent only in response to reports that contain call counts.
     overdue_ms: dict[str, int] | UnsetType = UNSET
     # Maps each service to how long the client may delay reporting its fast, successful
     # calls. Only a busy replica sends this. The client must stop delaying when its

@@ -25,7 +25,7 @@ class Tokens(msgspec.Struct, frozen=True):
 
 
 class Login(msgspec.Struct, frozen=True):
-    """The login for the replicas at ``urls``. No two logins share an address."""
+    """The login for the replicas at ``urls``. No two logins share a URL."""
 
     urls: list[str]
     cluster: str

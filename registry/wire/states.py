@@ -86,7 +86,7 @@ class ServiceProblem(Struct):
 
 
 class LastChange(Struct):
-    """What happened last to a service that lists no instance, and is not down."""
+    """The last event of a service that lists no instance but is not down."""
 
     at: Essential[Time]
     cause: Essential[str]
@@ -114,9 +114,9 @@ class LikelyCause(Struct):
     `chain` is the path of calls from a direct dependency of this service to
     `service_name`. `change` says what changed in `service_name` just before the
     problem, and may be empty. Services that the client may not discover are left out,
-    so `service_name` may be empty, too. `version` is set if a version of `service_name`
-    sends requests that fail, while the requests of other callers succeed.
-    `service_name` may then be this service itself.
+    so `service_name` may be empty, too. The cause can also be a caller: `version` is
+    set if that version of `service_name` sends requests that fail, while the requests
+    of other callers succeed. In that case `service_name` may be this service itself.
     """
 
     service_name: Essential[str]
@@ -129,16 +129,16 @@ class LikelyCause(Struct):
 class ServiceHealth(Struct, omit_defaults=True):
     """The state of a service. If it is down, the first of its `problems` says why.
 
-    `summary` has the counts in words. If the service has problems, `callers` has its
-    first ten callers. If its calls fail, `callers` has the callers with the most errors
-    instead. `runbook_url` is the `runbook` if that is a link by http or https. `notes`
-    mention anything that is ignored. They also name the policy's failover service while
-    that service takes the calls. `failed_over_to` is the datacenter whose instances the
-    service lists; `listed` does not count those instances. `retired` is the number of
-    `listed` instances that do not count for `expected`, as their version is rolled back
-    or retired. `slow` does not change `health`. A call is overdue after `overdue_ms`,
-    if that is known. While no call succeeds, `overdue_calls` is the approximate number
-    of overdue calls that are still waiting.
+    `summary` describes the instance counts in words. If the service has problems,
+    `callers` has its first ten callers. If calls to it fail, `callers` has the callers
+    with the most errors instead. `runbook_url` repeats `runbook` if that is an http or
+    https URL. `notes` mention anything that is ignored. While the policy sends the
+    calls to a failover service, `notes` also name that service. `failed_over_to` is the
+    datacenter whose instances the service lists; `listed` does not count those
+    instances. `retired` counts the `listed` instances whose version is rolled back or
+    retired; they do not count towards `expected`. `slow` does not change `health`. A
+    call is overdue after `overdue_ms`, if that is known. While no call succeeds,
+    `overdue_calls` is the approximate number of overdue calls that are still waiting.
     """
 
     service_name: Essential[str]
@@ -209,12 +209,12 @@ class Together(Struct):
 
 
 class HealthList(Struct):
-    """The services that have a problem, or list none of their instances.
+    """The services that have a problem, or have no listed instance.
 
     The worst come first. Among equally bad services, those with callers come first, and
-    then the newest. If `left_out` is 0, every other service with an instance is
-    healthy. `slow_count` is the number of slow services, healthy or not, and `slow` has
-    the first few of them.
+    then the newest. If `left_out` is 0, every service that has an instance and is not
+    in `services` is healthy. `slow_count` is the number of slow services, healthy or
+    not, and `slow` has the first few of them.
     """
 
     services: list[ServiceHealth]
@@ -232,7 +232,7 @@ class HealthList(Struct):
         return [*self.services, *(s for s in self.slow if s.health == "healthy")]
 
     def having(self, health: str) -> list[ServiceHealth]:
-        """Return the listed services that are in this state."""
+        """Return the entries of `services` that are in this state."""
         return [one for one in self.services if one.health == health]
 
     def count(self, health: HealthState) -> int:

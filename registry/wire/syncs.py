@@ -19,7 +19,8 @@ class SyncState(StrEnum):
     APPLIED = "applied"
     # The sync runs, but cannot read its source, or a part of it.
     STALE = "stale"
-    # No process sends heartbeats for the sync. The copies stay until its lease ends.
+    # No process sends heartbeats for the sync. The copies stay until the sync's lease
+    # ends.
     GONE = "gone"
     EXPIRED = "expired"
 
@@ -53,9 +54,10 @@ class ExportedInstance(Struct):
     """An instance. `registration` is like the body of `POST /register`, without checks.
 
     `trouble` says why the instance is not listed, and is empty if it is listed.
-    `annotations` hold what the clients of Consul and Eureka get back. If the instance
-    has the tag `leader`, `elected` says whether an election has added that tag.
-    `held_back` means that its version is rolled back or retired.
+    `annotations` hold the data that is returned to clients of Consul's and Eureka's
+    APIs. If the instance has the tag `leader`, `elected` says whether an election has
+    added that tag. `held_back` means that the instance's version is rolled back or
+    retired.
     """
 
     service_id: Essential[str]
@@ -78,12 +80,12 @@ class ExportedAddress(Struct):
 
 
 class Export(Struct):
-    """A page of addresses. Send its `cursor` to get the next page.
+    """One part ("page") of the list of addresses.
 
-    `first` means that the whole list starts over. `rewound` means that the cluster has
-    lost changes that the reader had already received. Once a page is `complete`, the
-    reader has everything. `denied` has the requested patterns that match no service
-    which the token may discover.
+    Send its `cursor` to get the next page. `first` means that the whole list starts
+    over. `rewound` means that the cluster has lost changes that the reader had already
+    received. Once a page is `complete`, the reader has everything. `denied` has each
+    requested pattern for which the token may not discover any matching service.
     """
 
     cluster_id: Essential[str]
@@ -97,14 +99,14 @@ class Export(Struct):
 
 
 class Syncs(Struct):
-    """A page of syncs, by name."""
+    """One part of the list of syncs, which is sorted by name."""
 
     syncs: Essential[list[Sync]]
     next: str | UnsetType = UNSET
 
 
 class SyncTerm(Struct):
-    """The term in which this process writes, or 0 if another one holds the sync.
+    """The term in which this process writes, or 0 if another process holds the sync.
 
     `checksum` is the sum, over the sync's copies, of the CRC-32 of `SERVICE_ID DIGEST`.
     Like the list of copies, the checksum leaves out services that the client may not
@@ -129,7 +131,10 @@ class ReservedName(Struct):
 
 
 class ReservedNames(Struct):
-    """A page of a sync's reserved names, without those that the client may not use."""
+    """One part of the list of a sync's reserved names.
+
+    Names that the client may not use are left out.
+    """
 
     names: Essential[list[ReservedName]]
     next: str | UnsetType = UNSET
@@ -151,8 +156,8 @@ class SyncRemoved(Struct):
 class Copy(Struct, frozen=True, gc=False):
     """A registration that a sync keeps.
 
-    If a link's copy has the tag `leader`, the field `leader` holds the copy's
-    `registration`, `status` and `annotations`.
+    The field `leader` is for a link's copy that has the tag `leader`. It holds that
+    copy's `registration`, `status` and `annotations`.
     """
 
     service_id: Essential[str]
@@ -170,17 +175,17 @@ class Copy(Struct, frozen=True, gc=False):
 
 
 class Copies(Struct):
-    """A page of a sync's copies, by id."""
+    """One part of the list of a sync's copies, which is sorted by id."""
 
     copies: Essential[list[Copy]]
     next: str | UnsetType = UNSET
 
 
 class CopyRemark(Struct):
-    """A remark about a copy that was refused, or is `waiting`.
+    """The registry's remark about a copy that is refused or `waiting`.
 
-    A copy with a `code` was refused, unless it is `waiting`. A `waiting` copy is
-    stored, but not listed while its instance has its own registration.
+    A `waiting` copy is stored, but not listed while its instance has its own
+    registration. Any other copy whose remark has a `code` was refused.
     """
 
     service_id: Essential[str]

@@ -22,8 +22,8 @@ Fate = Literal["imported", "present", "differs", "removed", "refused"]
 class Token(Struct, kw_only=True, omit_defaults=True):
     """A token entry.
 
-    Its holder is identified by a certificate or by accounts if the entry has them, and
-    otherwise by a secret.
+    If the entry has a certificate or accounts, they identify the token's holder.
+    Otherwise a secret does.
     """
 
     name: Essential[str]
@@ -53,7 +53,8 @@ class Token(Struct, kw_only=True, omit_defaults=True):
     # The time at which a rotation replaced this secret.
     replaced_at: Time | None = None
     last_used_at: Time | None = None
-    # The members whose files have this entry. Empty if all responding members have it.
+    # The members whose tokens files have this entry. Empty if all responding members
+    # have it.
     only_at: tuple[str, ...] = ()
 
 
@@ -64,8 +65,8 @@ class TokenList(Struct, kw_only=True):
     """
 
     tokens: Essential[list[Token]]
-    # The members that did not answer, so that the entries of their tokens files are
-    # missing from this page.
+    # The members that did not answer. The entries of their tokens files are therefore
+    # missing from this response.
     unanswered: list[str]
     # Uses of tokens are tracked since this time. Earlier uses are not known.
     counted_since: Time | None
@@ -81,8 +82,8 @@ class TokensConfirmed(Struct, kw_only=True):
     unconfirmed: Essential[list[str]]
     # The members without a tokens file. They admit every client.
     without_tokens: list[str]
-    # For each member: some entries of its tokens file that still admit the affected
-    # clients.
+    # For each member: some entries of its tokens file with which the clients that this
+    # write affects can still log in.
     files: Essential[dict[str, list[str]]]
 
 
@@ -92,8 +93,8 @@ class TokenWritten(TokensConfirmed, kw_only=True, omit_defaults=True):
     tokens: Essential[list[Token]]
     # The number of entries that this request has removed.
     removed: int
-    # After a removal: the names of some other cluster tokens that still admit the
-    # removed accounts.
+    # Set after a removal. It names some of the cluster's other tokens with which the
+    # removed accounts can still log in.
     also_admitted_as: list[str] = []
     # The new secret. No later response includes it.
     secret: str | None = None

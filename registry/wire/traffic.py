@@ -21,13 +21,13 @@ Protocol = Literal["consul", "eureka", "dns"]
 
 
 class Traffic(Struct, frozen=True):
-    """The reported calls of the last minute. Latencies are null if none was given.
+    """The reported calls of the last minute.
 
-    `given_up_ratio` is the share of calls that their callers gave up. They are not
-    among the errors. `commonest_error` says how most bad calls ended: with a status
-    such as `500` or `5xx`, or as `refused`, `timeout`, `reset`, `hung` or
-    `no_instance`. It is empty if there were no bad calls, and in the traffic of a
-    single version or instance.
+    The latencies are null if no report had a latency. `given_up_ratio` is the share of
+    calls that their callers gave up. Those calls do not count as errors.
+    `commonest_error` says how most bad calls ended: with a status such as `500` or
+    `5xx`, or as `refused`, `timeout`, `reset`, `hung` or `no_instance`. It is empty if
+    there were no bad calls. For a single version or instance, it is always empty.
     """
 
     calls_per_second: Essential[float]
@@ -56,12 +56,13 @@ class VersionVerdict(StrEnum):
     GOOD = auto()
     WORSE = auto()
     TOO_FEW_CALLS = auto()
-    # Half of the version's calls fail, but the other versions are not proved to be
-    # better.
+    # At least half of the version's calls fail, but the other versions are not proved
+    # to be better.
     FAILING = auto()
     # No other version gets calls.
     ALONE = auto()
-    # An older version with enough calls, which is neither proved good nor worse.
+    # An older version that has enough calls, but is not proved to be either good or
+    # worse.
     BASELINE = auto()
     # A canary that is not proved worse, but whose instances crash or are unavailable.
     UNSTABLE = auto()
@@ -71,12 +72,12 @@ class VersionTraffic(Struct):
     """One version of a service.
 
     An empty `version` stands for the instances without a version. `share_pct` is the
-    version's real share of the calls that match no route's condition.
+    version's real share of the ordinary calls: those that no route's `match` selects.
     `has_only_matched_calls` means that this share is 0, but a route with a `match`
     leads to the version.
 
-    `traffic` covers the last minute. `calls`, `errors` and `p95_ms` are the basis of
-    the verdict. They cover the last `period_seconds`, which is the time since the
+    `traffic` covers the last minute. The verdict is based on `calls`, `errors` and
+    `p95_ms`. These three cover the last `period_seconds`, which is the time since the
     version's release began, or about ten minutes. `calls` also includes the calls
     counted in `given_up` and `client_errors` (4xx). `compared` names what the verdict
     is based on, and `not_compared` names what could not be compared.
@@ -114,9 +115,10 @@ class VersionTraffic(Struct):
 class Canary(Struct):
     """The version that is being released, or whose release has ended lately.
 
-    `pct` is its share in the split. `since` is the time of the last step; it is null if
-    the split was written by hand. `old_instances` is the number of instances that took
-    the calls when the running release began, or 0 if that is not known.
+    `pct` is the version's share in the split. `since` is the time of the release's last
+    step; it is null if the split was written by hand. `old_instances` is the number of
+    instances that took the calls when the running release began, or 0 if that is not
+    known.
     """
 
     version: Essential[str]
@@ -152,10 +154,10 @@ class ServiceTraffic(Struct):
 
     The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
     a change of the canary. `callers_without_policies` has the first few callers that
-    ignore policies, among those that the token may discover. `unlisted` maps each
-    unlisted version to the number of its instances that are not listed. If other
-    instances of those versions stay listed, `spared_for` names the service, tags or
-    routes that need them.
+    ignore policies; it has only callers that the token may discover. `unlisted` maps
+    each unlisted version to the number of its instances that are not listed. Some
+    instances of those versions may stay listed because the service, a tag or a route
+    needs them. `spared_for` then names what needs them.
     """
 
     service_name: Essential[str]
@@ -189,7 +191,7 @@ class ServiceTraffic(Struct):
 
 
 class TrafficSummary(Struct):
-    """The calls of one service, and its canary while that is running."""
+    """The calls of one service, and its canary if a release is running."""
 
     service_name: str
     traffic: Traffic | None
@@ -220,9 +222,10 @@ class ChartMark(Struct):
 
 
 class VersionSeries(Struct):
-    """A version's values for each step of a chart. Null means unknown, or no call.
+    """A version's values for each time step of a chart.
 
-    `listed` is the number of listed instances at the end of the step.
+    A value is null if it is unknown, or if there was no call. `listed` is the number of
+    listed instances at the end of the step.
     """
 
     version: str
@@ -234,10 +237,11 @@ class VersionSeries(Struct):
 
 
 class TrafficHistory(Struct):
-    """The last hour of a service. The first step begins at `since`.
+    """The last hour of a service's traffic, divided into time steps.
 
-    The last step is not over yet. This replica knows nothing before `known_since`.
-    The `marks` are in the order of time; an outage may have begun before `since`.
+    The first step begins at `since`, and the last step is not over yet. This replica
+    knows nothing before `known_since`. The `marks` are sorted by time; an outage may
+    have begun before `since`.
     """
 
     service_name: str

@@ -1,4 +1,4 @@
-"""Decides whether a message may mention older versions or finalizing an upgrade.
+"""Decides whether a message may mention older versions, or advise finalizing.
 
 A message may do so only if the cluster has an older replica, or waits for `upgrade
 finalize`.

@@ -67,15 +67,15 @@ MAX_TTL_SECONDS = 2_592_000.0
 
 MAX_CAUSE_LENGTH = 256
 
-# The maximum length of two texts in a sync's copy: where the copy comes from, and why
-# its source reports it as unhealthy.
+# The maximum length of each of two texts in a sync's copy: where the copy comes from,
+# and why its source reports it as unhealthy.
 MAX_ORIGIN_LENGTH = 512
 
 MAX_CHECKS = 16
 MAX_CHECK_ID_LENGTH = 256
 # The most bytes that a registration's named checks may take together in the log.
 MAX_CHECKS_BYTES = 16_384
-# Longer outputs of checks are truncated. Each named check counts this many bytes
+# A check's output is truncated to this length. Each named check counts this many bytes
 # towards MAX_BYTES.
 MAX_OUTPUT_LENGTH = 512
 # The most bytes that a registration's annotations may take together in the log.
@@ -98,9 +98,9 @@ LINKS_SHARE = 0.5
 # heartbeat can revive them. Beyond that, the oldest are dropped.
 MAX_GONE = 100_000
 MAX_GONE_BYTES = 256 * 1024**2
-# How many ended registrations are remembered for `registry why`. They were
-# deregistered, evicted by another service before schema 9, or dropped because their
-# instance had too many registrations.
+# How many ended registrations are remembered for `registry why`. Such a registration
+# was deregistered, or was dropped because its instance had too many registrations.
+# Before schema 9, it may also have been evicted by another service.
 MAX_ENDED = 20_000
 MAX_ENDED_BYTES = 64 * 1024**2
 # A service keeps its claim on a name or tag ("I had it first") for a while after its
@@ -129,14 +129,14 @@ MAX_LINK_ORDER = 1_000
 # Matches a service name such as `shop`, a prefix such as `shop-*`, or `*` alone.
 SERVICES_PATTERN = rf"(?:{NAME_PATTERN}\*?|\*)"
 SERVICES_RULE = "must be the name of a service, or the start of names and *"
-# The most problems that one report of a sync lists.
+# The most problems that a sync may list in one report to the registry.
 MAX_SYNC_PROBLEMS = 10
 # The most copies in one request of a sync, the most bytes of that request, and the most
 # copies that one EndSync command ends.
 MAX_COPIES_AT_ONCE = 100
 MAX_COPIES_BYTES = 512 * 1024
 MAX_COPIES_ENDED = 500
-# The most names and addresses that a copy may give for its machine.
+# The most names and addresses that a sync's copy may have for its machine.
 MAX_MACHINE_NAMES = 8
 # The most service names that all syncs together may reserve.
 MAX_RESERVED_NAMES = 50_000
@@ -185,7 +185,7 @@ RESERVE_PCT = 10
 
 
 def with_reserve(limit: int, uses_reserve: bool = True) -> int:
-    """Return a cluster-wide limit plus its reserve for clients that use little.
+    """Return a cluster-wide limit plus the reserve for clients that use little of it.
 
     >>> with_reserve(20_000), with_reserve(4), with_reserve(4, False)
     (22000, 5, 4)

@@ -79,13 +79,14 @@ class Listener(ABC):
                              tokens_changed, applied
         after a snapshot     restored
 
-    1. These calls announce every change that a reader can see, except changes to
-       the time of the last heartbeat, the response bodies of checks, the reports and
-       reserved names of syncs, callers, outages, ``setbacks``, expectations, the last
-       use of tokens, and the flags of the token store.
+    1. These calls announce every change that a reader can see. Only changes to the
+       following are not announced: the time of the last heartbeat; the response bodies
+       of checks; the reports and reserved names of syncs; callers; outages;
+       ``setbacks``; expectations; the last use of tokens; and the flags of the token
+       store.
     2. A listener may read the catalog but never another listener, so the order of
-       ``CatalogMachine.listeners`` does not matter. In the calls "within an entry", it
-       must not read the catalog either.
+       ``CatalogMachine.listeners`` does not matter. But during the calls listed as
+       "within an entry", it must not even read the catalog.
     3. The calls run on the event loop. A listener must not raise, and must not change
        the catalog or the arguments. It should only record the change and return, and do
        any real work later.
@@ -114,10 +115,10 @@ class Listener(ABC):
     def changed(self, keys: list[Key]) -> None:
         """Instances at these addresses were added, changed or removed.
 
-        Keys may repeat. The list includes the instances of a service with a new policy,
-        and those that were listed or delisted because their service entered or left
-        panic mode. It also has the keys of remote services, and of remote instances
-        that are listed during a failover; see ``failovers``.
+        An address may occur several times. The list includes the instances of a service
+        with a new policy, and those that were listed or delisted because their service
+        entered or left panic mode. It also has the addresses of remote services, and of
+        remote instances that are listed during a failover; see ``failovers``.
         """
         return
 
@@ -159,7 +160,7 @@ class Listener(ABC):
         return
 
     def opined(self, position: int, command: Opinion) -> None:
-        """A replica has reported its probes of suspected instances."""
+        """A replica has sent the results of the probes that the leader asked for."""
         return
 
     def heard(self, position: int, command: Outcomes) -> None:
@@ -178,8 +179,8 @@ class Listener(ABC):
 class CatalogMachine:
     """Applies commands to the catalog, and saves and restores it.
 
-    ``catalog`` is the read side. It and the ``listeners`` remain the same objects, also
-    after ``restore``.
+    ``catalog`` is the read side. ``restore`` replaces neither that object nor the
+    ``listeners``.
     """
 
     def __init__(self, limits: Limits = LIMITS) -> None:
@@ -415,8 +416,8 @@ class CatalogMachine:
         state = self._state
         state.index = state.instances.removal_index = index
         state.tokens.begin_cluster_at(index << POSITION_BITS, saved_ms)
-        # Forget the backup times, so that a restored copy of a cluster (for staging,
-        # say) is not expected to have a backup job.
+        # Forget the backup times. Otherwise a cluster that was restored for another
+        # purpose, such as staging, would be expected to have a backup job.
         if saved_ms:
             state.backups.saved_ms.clear()
         empty = [failover.empty for failover in state.failovers.entries.values()]

@@ -35,9 +35,9 @@ class Code(IntEnum):
     EJECTION_LIMIT = 13
     POLICY_CHANGED = 14
     TOO_MANY_POLICIES = 15
-    # The registration has no reported check with this id.
+    # The registration has no TTL check with this id.
     UNKNOWN_CHECK = 16
-    # The command for a sync's copy arrived late, or is not from the process that
+    # A command for a sync's copy arrived late, or does not come from the process that
     # currently holds the sync.
     NOT_THE_HOLDER = 17
     # An instance has registered itself at the address of this sync's copy.
@@ -64,7 +64,7 @@ class Code(IntEnum):
     TOO_MANY_KEY_BYTES = 31
     TOO_MANY_SESSIONS = 32
     TOO_MANY_HELD_KEYS = 33
-    # The key prefixes that a transaction names cover too many keys.
+    # The key prefixes in a transaction cover too many keys.
     TOO_MANY_TOUCHED = 34
     # The instance that wants to become its service's leader is not listed.
     NOT_LISTED = 35

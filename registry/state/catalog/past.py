@@ -1,9 +1,9 @@
 """Removes historical records early with ``Trim``, to free memory (since schema 14).
 
-For each kind of record, ``Trim`` drops the same record that the store would drop at its
-limit. ``Forget`` cannot be used instead, because it applies one age limit to all kinds.
-One client's churn would then remove the drains, outages and name claims of all other
-clients.
+For each kind of record, ``Trim`` drops the records that the store itself would drop
+first on reaching its limit. ``Forget`` cannot be used instead, because it applies one
+age limit to all kinds. To clear one client's churn, it would also have to remove the
+drains, outages and name claims of all other clients.
 """
 
 from collections.abc import Callable, Sized

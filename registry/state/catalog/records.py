@@ -51,8 +51,8 @@ class Lease(
     # is the position of the Register command.
     renewed_at: int
     # The wall time of the last heartbeat or passing check, for display. A renewal only
-    # moves it forward. A new Register overwrites it, which corrects a time from a clock
-    # that was ahead.
+    # moves it forward. A new Register command overwrites it, and so corrects the time
+    # if a clock was ahead.
     heartbeat_ms: int
     # The encoded size of the Register command. It counts towards the catalog's byte
     # limit.
@@ -74,11 +74,11 @@ class Slot(
 
     key: Key
     ids: tuple[ServiceId, ...]
-    # The status from registrations, reports and checks. During a drain, readers see
-    # "draining" instead.
+    # The status that was registered, was sent later, or results from checks. During a
+    # drain, readers see "draining" instead.
     status: Status
     cause: str
-    # Wall time of the command that gave the status and cause.
+    # The wall time of the command that set the status and cause.
     since_ms: int = 0
 
     @property
@@ -184,7 +184,7 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
     crowds: Mapping[Key, tuple[Instance, ...]] = {}
 
     def every(self) -> Iterator[Instance]:
-        """Yield all instances, also those that do not represent their address."""
+        """Yield all instances, not just the one that is shown for each address."""
         if not self.crowds:
             return iter(self.instances)
         return (
@@ -309,7 +309,7 @@ class StoredService(msgspec.Struct, gc=False):
         return self.healthy > self.cut_off
 
     def every(self) -> Iterator[Instance]:
-        """Yield all instances, also those that do not represent their address."""
+        """Yield all instances, not just the one that is shown for each address."""
         for key, representative in self.shown.items():
             if (crowd := self.crowds.get(key)) is None:
                 yield representative
@@ -360,8 +360,8 @@ class Changes:
 
     def __init__(self) -> None:
         self.addresses: list[Key] = []
-        # The keys of machine records, and of instances that are identified by their id
-        # (``SeparateSlot``).
+        # The ``InstanceKey`` of each changed machine record, and of each changed
+        # instance that is identified by its id (``SeparateSlot``).
         self.separate: list[InstanceKey] = []
         self.policies: list[ServiceName] = []
         # The instances at which only the output text of a check has changed.
@@ -372,5 +372,6 @@ class Changes:
         if type(slot) is SeparateSlot:
             self.separate.append(slot.instance_key)
             if self.addresses and self.addresses[-1] == slot.key:
-                return  # Queue the address only once for all its instances.
+                # Queue the address only once, even if several of its instances change.
+                return
         self.addresses.append(slot.key)

@@ -62,9 +62,9 @@ class SchemaOf:
     # The CLI of version 0.1.0 cannot read snapshots of this schema or later. A snapshot
     # that this old CLI downloads therefore no longer counts as a backup.
     snapshots_outgrow_first_release = _Gate(6)
-    # A lenient check is one whose failure does not override heartbeats. Before this
-    # schema, such a check is stored as an ordinary check. From this schema until the
-    # schema of ``lenient_checks``, the check is dropped instead.
+    # A lenient check is one whose failure does not override heartbeats. Before schema
+    # 6, a lenient check is stored as an ordinary check. In schemas 6 and 7 it is
+    # dropped instead. For later schemas, see ``lenient_checks``.
     no_strict_stand_in = _Gate(6)
 
     named_checks = _Gate(
@@ -79,7 +79,8 @@ class SchemaOf:
         8, "checks of another port, or that cannot be made, keep an instance alive"
     )
 
-    # A registration can be an instance of its own, also at a shared address.
+    # A registration can be a separate instance, even if other registrations have the
+    # same address.
     separate_instances = _Rule(
         9,
         "an instance for each id of Consul and Eureka, machines, `checks` in our API,"
@@ -87,9 +88,9 @@ class SchemaOf:
     )
     # Machines have records, and a registration can name its machine.
     machines = _Rule(9)
-    # Two running services can stay at one address although one registered as exclusive.
-    # A heartbeat revives the evicted registration, and a registration can set
-    # ``shares_address`` to avoid eviction.
+    # Two running services can stay at one address, even if one of them registered as
+    # exclusive and so evicted the other: a heartbeat revives the evicted registration.
+    # A registration can also set ``shares_address`` to avoid eviction.
     address_sharing = _Rule(9)
     # The native API accepts `checks` in a registration, and check results in a
     # heartbeat.
@@ -98,10 +99,11 @@ class SchemaOf:
     check_bodies = _Rule(9)
     # A Register command can require an id that has no registration and no tombstone.
     unused_ids = _Rule(9)
-    # A former leader's late health verdict is refused if it contradicts newer check
-    # results.
+    # A late decision about an instance's health, made by a former leader, is refused if
+    # it contradicts newer check results.
     refuses_late_verdicts = _Rule(9)
-    # An instance that fails its check keeps that cause when its lease ends.
+    # If an instance is failing its check when its lease ends, the failed check remains
+    # the cause of its status.
     failure_outlasts_expiry = _Rule(9)
     # After a drain or a maintenance, an instance's `since` is the time at which it was
     # listed again.
@@ -137,8 +139,9 @@ class SchemaOf:
         "a name stays with its Kubernetes namespace; a sync that cannot read one"
         " namespace is stale",
     )
-    # A failure that a service reports counts even if its output is "no report yet". The
-    # registry uses that same text for a check that still awaits its first report.
+    # A check failure that a service reports counts as a failure, even if its output is
+    # "no report yet". The registry uses that same text for a check that still awaits
+    # its first report.
     any_note_fails = _Rule(12, "a check fails whatever its note says")
     # A snapshot is marked with the agreed schema. Its header has the number of items in
     # every section, so that an incomplete snapshot is detected.
@@ -167,8 +170,8 @@ class SchemaOf:
     # A sync's copy is hidden while its instance has its own registration, and is shown
     # again when that registration ends.
     waiting_copies = _Rule(12)
-    # The record of an expired sync says whether it had no copies left, apart from
-    # drained ones.
+    # When a sync expires, its record notes whether all its copies were already gone or
+    # drained.
     empty_syncs = _Rule(12)
     # The catalog keeps each service's recent policies, with their authors and canary
     # releases.
@@ -202,7 +205,7 @@ class SchemaOf:
     lead_stays_at_address = _Rule(
         13, "a lead ends when its id registers at another address"
     )
-    # Rolling back a canary can also stop listing the instances of that version.
+    # Rolling back a canary can also take the canary's instances off the list.
     unlisting = _Rule(13, "`registry canary --unlist`")
     seven_replicas = _Gate(13, "seven replicas")
     # An ``Expect`` command can compare-and-set: it can name the old expectation (a
@@ -233,7 +236,8 @@ class SchemaOf:
         "policies with `timeout_ms`, `explicit`, `breaker.compare` or the strategy"
         " `adaptive`",
     )
-    # Calls that the caller gave up on count in a service's traffic metrics and state.
+    # If a caller gives up on a call, that call is included in the service's traffic
+    # metrics and state.
     given_up_calls = _Gate(
         14, "given-up calls count in the traffic and the state of a service"
     )
@@ -253,9 +257,10 @@ class SchemaOf:
     # A registration records its Kubernetes pod, and ends the registrations of other
     # pods at its address.
     pod_addresses = _Rule(15, "a dead pod's instance leaves when its address is reused")
-    # Traffic counts include calls that are still waiting for a response, and may
-    # consist of only such calls. They also tell apart the callers that share a token. A
-    # service can count as hanging even if a few of its calls succeed.
+    # The recorded call counts include calls that are still waiting for a response, and
+    # may consist only of such calls. The counts are kept per caller, even if several
+    # callers share a token. A service can count as hanging even if a few of its calls
+    # succeed.
     overdue_calls = _Gate(15, "calls that hang are noticed without a timeout")
     # Callers may delay their reports of successful calls. Every replica can ask such
     # callers to report at once, and takes the age of a delayed report into account.

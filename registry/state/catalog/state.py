@@ -160,7 +160,7 @@ class State(Stores):
                 self.end_copy(copy, when, GAVE_WAY)
 
     def would_wait(self, former: Lease, new: InstanceDescription) -> bool:
-        """True if a registration takes the id of a sync's copy, and so hides it."""
+        """True if a new registration takes a sync copy's id, and so hides the copy."""
         is_taken = former.registration.copy is not None and new.copy is None
         return is_taken and self.rules.waiting_copies
 
@@ -188,7 +188,8 @@ class State(Stores):
         status = self.instances.slot_of(registration).status
         self.events.note(DEREGISTERED, registration, when, cause)
         lease = self.remove(service_id, when, cause)
-        # A remote copy has its tombstone in its own datacenter.
+        # A copy from another datacenter gets no tombstone here. The original gets one
+        # in its own datacenter.
         if not is_remote(service_id):
             self.tombstones.ended.remember(gone_of(lease, status, cause, when))
 
@@ -212,7 +213,7 @@ class State(Stores):
     def _others(
         self, slot: Slot, service_id: ServiceId, when: When
     ) -> tuple[ServiceId, ...]:
-        """Return the instance's other registrations, leaving room for a new one."""
+        """Return the instance's other registrations, after making room for this one."""
         ids = slot.ids
         if service_id in ids:
             return tuple([other for other in ids if other != service_id])
@@ -238,7 +239,7 @@ class State(Stores):
         self._bring_back(lease, when, cause)
         copy, key = self.leases.get(service_id), instance_key(lease.registration)
         if copy is not None and instance_key(copy.registration) == key:
-            # A sync's copy with the same id was hidden by this registration, and has
+            # This registration had hidden a sync's copy with the same id. That copy has
             # now taken over the instance.
             return lease
         self.leave(lease.registration, when, cause, lease.heartbeat_ms * was_renewed)
@@ -434,10 +435,11 @@ class State(Stores):
     ) -> None:  # fmt: skip
         """Store an instance, and record the change for listeners and the history.
 
-        ``why`` is the cause to write to the history, as in ``refresh``. ``split_from``
-        is the shared instance that this one was split from, if any. Readers do not see
-        such an instance as new, so the history records only a status or cause that
-        differs from that of ``split_from``. ``alive_ms`` is as in ``SetStatus``.
+        ``why`` is the cause to write to the history, as in ``refresh``. If this
+        instance was split off from an instance with several registrations,
+        ``split_from`` is that original instance. Readers do not see a split-off
+        instance as new, so the history records only a status or cause that differs from
+        that of ``split_from``. ``alive_ms`` is as in ``SetStatus``.
         """
         key = slot.key
         if is_machine(key):
@@ -473,7 +475,7 @@ class State(Stores):
     def _show_machine(
         self, slot: Slot, when: When, before: Instance | None, after: Instance | None
     ) -> None:
-        """Update the instances that a machine record applied to, or applies to now."""
+        """Update the instances that a machine record covered before, or covers now."""
         self.changes.separate.append(slot.instance_key)
         records = [each for each in (before, after) if each is not None]
         names = {name for each in records for name in reach_of(each)}
@@ -489,7 +491,10 @@ class State(Stores):
     def leave(
         self, registration: Registration, when: When, cause: str, alive_ms: int = 0
     ) -> None:
-        """Remove a registration from its instance. An instance with none left ends."""
+        """Remove a registration from its instance.
+
+        If it was the last, end the instance.
+        """
         slot = self.instances.slot_of(registration)
         service_id = registration.service_id
         ids = tuple([other for other in slot.ids if other != service_id])

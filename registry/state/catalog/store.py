@@ -32,7 +32,7 @@ class Section(Struct, frozen=True):
     # sorted for writing.
     is_sorted: bool = False
     # Returns the schema that one item needs. This is set only if the item type gained
-    # fields before schema 12, so that its items may need different schemas.
+    # fields before schema 12, because only then can its items need different schemas.
     schema_of: Callable[[Any], int] | None = None
 
 

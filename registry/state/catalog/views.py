@@ -11,8 +11,8 @@ iteration of the event loop.
 updates the instance. A renewal does not change the service's index. A caller may cache
 an expensive rendering of a service for as long as the index is the same. If that
 rendering includes ``last_heartbeat_ms``, the caller must also check ``view_number``
-once a second, by its own clock. We rejected letting the views lag behind the renewals
-by a fixed time. The catalog has no clock apart from the log, so with rare renewals a
+once a second, by its own clock. The views cannot simply lag behind the renewals by a
+fixed time. The catalog has no clock apart from the log, so if renewals were rare, a
 view would stay stale until the next renewal.
 
 A service that is failed over also has *stand-ins*: instances of another datacenter (see
@@ -201,9 +201,9 @@ class Catalog(Stores):
     def remote_failovers(self, name: str) -> list[StoredService]:
         """Return the remote services that a policy's ``failover`` may send calls to.
 
-        These are the services of other datacenters that have the same name as a
-        failover target. Even a local target can send calls to them, if that target is
-        itself failed over.
+        Such a service is in another datacenter, and has the same name as a failover
+        target. Even if the target is local, calls can reach the remote service when the
+        target is itself failed over.
         """
         others = map(plain_name, self.policies.in_force(name).failover)
         names = {n for one in others for n in self.failovers.remote_spellings(one)}
@@ -283,9 +283,9 @@ class Catalog(Stores):
         """True if this registration is local, unexpired, and listed by the service.
 
         This decides whether the registration may be the service's leader. Failovers are
-        ignored, because a remote instance cannot become the leader. An instance that is
-        unlisted because of a rollback counts as listed, because it would be listed
-        again as the leader.
+        ignored, because a remote instance cannot become the leader. An instance that a
+        rollback has unlisted counts as listed here, because becoming the leader would
+        list it again.
         """
         lease, instance = self.lease(service_id), self.instance(service_id)
         if lease is None or instance is None or lease.expired or is_remote(name):
@@ -313,7 +313,7 @@ class Catalog(Stores):
         return self.claims.barred.total() + leads
 
     def _has_barred_lead(self, name: str, election: Election | None) -> bool:
-        """True if the elected instance is blocked from just the leader DNS name.
+        """True if the elected instance is blocked only from the leader's DNS name.
 
         That block is stored in the election and not in the registration, so
         ``claims.barred`` does not count it.
@@ -386,12 +386,12 @@ class Catalog(Stores):
         return min(filter(None, oldest), default=0)
 
     def senior_of(self, name: str, tag: str = SPELLING) -> str:
-        """Return the service that blocks the service ``name`` from a name, or "".
+        """Return the other service that blocks this service from a name, or "".
 
-        The blocking service had the contested name first, and blocks all instances of
-        ``name``. ``tag`` selects the contested name: by default the service's own name,
-        or else, for example, the DNS name of a tag. In a failover only the stand-ins
-        count, as no other instance is listed.
+        ``name`` is this service. The other service had the contested name first, and
+        blocks all instances of this service. By default, the contested name is this
+        service's own name. ``tag`` can select another name, such as the DNS name of a
+        tag. In a failover only the stand-ins count, as no other instance is listed.
         """
         if (failover := self.failovers.get(name)) is not None:
             bars = failover.bars()

@@ -13,8 +13,8 @@ MIB = 1024 * KIB
 MAX_KEY_BYTES = KIB
 MAX_VALUE_BYTES = 512 * KIB
 MAX_OPERATIONS = 128
-# The size limit of a transaction's JSON body. It is low enough that no value in the
-# body can exceed MAX_VALUE_BYTES.
+# The size limit of a transaction's JSON body. It is so low that no value in the body
+# can exceed MAX_VALUE_BYTES.
 MAX_TRANSACTION_BYTES = 512 * KIB
 
 # A lock-delay up to this long is treated as no delay. Patroni asks for 1 ms. Ending a

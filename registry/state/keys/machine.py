@@ -60,7 +60,7 @@ class KeysListener(ABC):
     def sessions_changed(self, session_ids: list[str]) -> None:
         """Called after an entry, with the sessions that it began or ended.
 
-        A session is also listed when its lock-delay ends.
+        A session's id is also included when its lock-delay ends.
         """
         return
 
@@ -137,8 +137,8 @@ class KeysMachine:
     def adopt(self, store: Store) -> None:
         """Replace the store with one that was loaded from a snapshot."""
         # A paused reader may still use the old store, so its contents cannot be freed
-        # yet. Once the last reader has released the store, a shallow copy holds the
-        # contents, which are then freed in steps.
+        # yet. A shallow clone of the store also holds the contents. Once the last
+        # reader has released the old store, the clone's contents are freed in steps.
         finalize(self.store, self._free_in_steps, copy(self.store))
         self.store = store
         for listener in self._listeners:

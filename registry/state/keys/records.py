@@ -26,7 +26,7 @@ class Pair(Record, frozen=True, gc=False):
     value: bytes
     # A number of 64 bits that only clients interpret.
     flags: int
-    # How often the key was locked since its last plain write.
+    # How often the key has been locked since it was last written without a lock.
     lock_count: int
     # The session that holds the key; empty if the key is not locked.
     session_id: str
@@ -51,7 +51,8 @@ class Tie(Record, frozen=True, gc=False):
     service_id: ServiceId
     # The id of a named check. If it is empty, the registration must be healthy.
     check_id: str = ""
-    # For the lock of an election: this service must list the registration's instance.
+    # Set for the lock of an election: the name of the service that must list the
+    # registration's instance.
     listed_in: str = ""
 
 
@@ -128,15 +129,15 @@ class NodeSession(Session, frozen=True, gc=False):
 
 
 class LockDelay(Record, frozen=True, gc=False):
-    """The keys of an ended session, which cannot be locked yet."""
+    """The keys that an ended session held. They cannot be locked again yet."""
 
     session_id: str
-    # The log position of the session's end. For a native lock, it is the position of
-    # the lock's last renewal instead.
+    # The log position of the session's end. For a lock of our own API (not a Consul
+    # lock), it is the position of the lock's last renewal instead.
     ended_at: int
     lasts_s: float
     keys: tuple[str, ...]
-    # Only for a native lock: the lock's last holder, and a ``LockEnd`` that says why
-    # that holder lost the lock.
+    # Only for a lock of our own API (not a Consul lock): the lock's last holder, and a
+    # ``LockEnd`` that says why that holder lost the lock.
     former: Session | None = None
     cause: str = ""

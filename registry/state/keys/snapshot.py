@@ -59,7 +59,7 @@ class _Sessions(_Items, frozen=True, tag="sessions"):
 
 
 class _MixedSessions(_Sessions, frozen=True, tag="mixed_sessions"):
-    # Schema 13: for each item, whether it is a ``NodeSession``.
+    # Schema 13: sessions, with a flag for each that marks a ``NodeSession``.
     end_with_node: list[bool]
 
 
@@ -104,7 +104,7 @@ def write(store: Store, *, of_locks: bool = False) -> Iterator[bytes]:
 
 
 def without_keys(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Yield a snapshot's chunks, replacing those of the keys with just a header."""
+    """Yield a snapshot's chunks, but reduce the key store's chunks to a header."""
     for chunk in chunks:
         if is_first(chunk):
             header = msgspec.msgpack.decode(chunk, type=_Header)
@@ -195,7 +195,10 @@ class Reader:
         self._header: _Header | None = None
 
     def forget_former(self) -> None:
-        """Stop reusing the former store's records, so that it can be freed."""
+        """Drop the reference to the former store, so that it can be freed.
+
+        Its records are no longer reused after this.
+        """
         self._former = self._store
 
     @property

@@ -58,7 +58,8 @@ class Store:
         self.held: dict[str, set[str]] = {}
         self.delays: dict[str, LockDelay] = {}
         self.delayed: set[str] = set()
-        # The positions of the last change of any key, and of the list of sessions.
+        # The log position of the last change of any key, and that of the last change to
+        # the list of sessions.
         self.keys_changed_at = self.sessions_changed_at = NEVER_CHANGED
         # What the current log entry has changed, for the listeners.
         self.changed_keys: list[str] = []
@@ -90,12 +91,12 @@ class Store:
         return (len(self.pairs) if end is None else find(end)) - find(prefix)
 
     def position_of_absent(self, key: str) -> int:
-        """Return the log position to report for an absent key or an empty prefix."""
+        """Return the log position for an absent key, or a prefix without keys."""
         folders = [key[: at + 1] for at, each in enumerate(key) if each == "/"]
         return max([self.stamps.get(f, NEVER_CHANGED) for f in (ROOT, *folders)])
 
     def stamp_of_folder(self, prefix: str) -> int:
-        """Return the stamp of the folder in which a prefix ends."""
+        """Return the stamp (last delete) of the folder that a prefix ends in."""
         return self.stamps.get(_folder_of(prefix), NEVER_CHANGED)
 
     def stamps_within(self, prefix: str, step: int = 1_000) -> Iterator[int]:

@@ -26,7 +26,10 @@ class Failure(msgspec.Struct, frozen=True, gc=False):
 
 
 class Report(msgspec.Struct):
-    """The results and failures of a transaction. Only its code is replicated."""
+    """A transaction's results and failures.
+
+    Of these fields, only ``code`` is replicated.
+    """
 
     # The code of the first failure, or of a limit that the transaction has exceeded.
     code: Code
@@ -197,7 +200,10 @@ class _Draft:
     # -- finishing the transaction
 
     def exceeded_limit(self, room_pct: int) -> Code | None:
-        """Return the limit that the changes exceed. Shrinking is always allowed."""
+        """Return the code of a limit that the changes exceed, or None.
+
+        Changes that shrink the store are always allowed.
+        """
         store, limits = self._store, self._store.limits
         more_keys = more_bytes = 0
         adds_unlocked = False

@@ -18,7 +18,7 @@ TYPE_PREFIX = b"locks."
 
 
 class TakeLock(OpenSession, frozen=True, gc=False, tag="locks.take", kw_only=True):
-    """Take a free lock for ``terms.owner``. If that owner holds it, renew it."""
+    """Take a free lock for ``terms.owner``, or renew it if that owner holds it."""
 
     # For an election: the services that the token may register, as in ``Register``.
     rights: tuple[str, ...] | None = None
@@ -29,7 +29,10 @@ class RenewLock(RenewSession, frozen=True, gc=False, tag="locks.renew", kw_only=
 
 
 class ReleaseLock(KeyCommand, frozen=True, gc=False, tag="locks.release", kw_only=True):
-    """Release a lock. The owner has stopped working, so others may take it at once."""
+    """Release a lock.
+
+    Its owner has finished its work, so others may take it at once.
+    """
 
     name: str
     owner: str

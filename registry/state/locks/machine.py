@@ -102,7 +102,7 @@ class LocksMachine(KeysMachine):
         return outcomes.encode(Outcome(code))
 
     def end_moved_leads(self) -> None:
-        """End the locks of elected instances that a catalog command has moved."""
+        """End the election lock of each leader that a catalog command has moved."""
         moved = self._state().elections.moved
         while moved:
             service, when = moved.pop()
@@ -113,9 +113,9 @@ class LocksMachine(KeysMachine):
         """End all locks, and grant none until all earlier grants must have expired.
 
         The former cluster may have granted any lock after the snapshot was taken. The
-        delay counts from log position 0, which the leader treats as the time of its own
-        start. As a result, a cluster that was restored long ago does not wait again
-        when an upgrade turns locks on.
+        delay starts at log position 0. The leader treats that position as the time at
+        which the leader itself started. As a result, a cluster that was restored long
+        ago does not wait again when an upgrade turns locks on.
         """
         self.store = store = Store(self.store.limits)
         every = (EVERY_LOCK,)
@@ -158,8 +158,9 @@ class LocksMachine(KeysMachine):
     def _break(self, when: When, command: BreakLock) -> Code:
         """Take a lock from its holder. The lock is unavailable until its TTL ends.
 
-        The holder may have lost the lock already, so that the lock is delayed. Breaking
-        the lock then stops that holder from ending the delay early.
+        The holder may have lost the lock already, and the lock is then in its delay. In
+        that case, breaking the lock stops the former holder from ending the delay
+        early.
         """
         store, name = self.store, command.name
         held = store.sessions.get(name)
@@ -208,7 +209,7 @@ class LocksMachine(KeysMachine):
 
 
 def check_elections(store: Store, state: State) -> None:
-    """Raise ValueError unless the catalog's leaders are the holders of the locks."""
+    """Raise ValueError unless the catalog and the locks agree on each leader."""
     leaders = {
         ELECTION_PREFIX + name: election.service_id
         for name, election in state.elections.entries.items()

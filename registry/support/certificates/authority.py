@@ -9,8 +9,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-# The lifetime of an authority, and of the Helm chart's certificates, which are never
-# renewed.
+# The lifetime of an authority. The Helm chart's certificates are never renewed, and
+# have this lifetime too.
 LIFETIME = timedelta(days=3650)
 # Certificates are backdated by this much, for nodes whose clocks are behind.
 VALID_SINCE = timedelta(hours=1)
@@ -32,7 +32,7 @@ def new_authority(name: str) -> Files:
 
 
 def issue(authority: Files, name: str, hosts: Sequence[str]) -> Files:
-    """Return a certificate for these hosts, which expires with its authority.
+    """Return a certificate for these hosts. It expires with its authority.
 
     Raises ValueError if the authority cannot sign.
     """
@@ -45,7 +45,7 @@ def sign(
     names: Iterable[x509.GeneralName],
     until: datetime | None = None,
 ) -> Files:
-    """Return a certificate with a new key. It never outlasts its authority.
+    """Return a certificate with a new private key. It never outlasts its authority.
 
     Raises ValueError if the authority cannot sign.
     """

@@ -6,8 +6,8 @@
     ID.pem, ID.key  the certificate and the key of a replica
 
 A file is a replica's certificate if an authority in ca.pem has signed it, and one of
-its DNS names equals its file name without the suffix. Other certificates are never
-replaced.
+its DNS names equals its file name without the suffix. Any other certificate in the
+folder is never replaced.
 """
 
 import os
@@ -97,7 +97,7 @@ class Folder:
                 )
 
     def renew(self, life: timedelta) -> None:
-        """Give each replica a new key, and a certificate with the same names."""
+        """Give each replica a new private key and certificate, with the same names."""
         self._signer()
         self._require_replicas()
         for node_id, former in self.replicas.items():
@@ -106,7 +106,7 @@ class Folder:
     def add_authority(self) -> None:
         """Create a new signing authority.
 
-        This works even if the old authority has expired, or its key is lost.
+        This works even if the old authority has expired, or its private key is lost.
         """
         self._require_authority()
         signer = self._owner_of_key()
@@ -122,7 +122,7 @@ class Folder:
     def remove_old_authority(self) -> None:
         """Remove all authorities from ca.pem except the one that signs.
 
-        That authority must have signed the certificates of all replicas.
+        The remaining authority must have signed the certificates of all replicas.
         """
         signer = self._signer()
         if len(self.authorities) == 1 or not _has_signed(signer, signer):
@@ -194,7 +194,7 @@ class Folder:
 
     def _owner_of_key(self) -> x509.Certificate | None:
         # If an authority's certificate was reissued, ca.pem may have two certificates
-        # for the same key. Take the one that expires last.
+        # for the same private key. Take the one that expires last.
         owners = [a for a in self.authorities if _is_key_of(a, self._read(CA_KEY))]
         return max(owners, key=lambda one: one.not_valid_after_utc, default=None)
 

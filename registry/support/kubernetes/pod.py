@@ -9,10 +9,10 @@ from typing import Self
 from registry.support.outbound import client_tls
 
 ACCOUNT_FOLDER = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-# The Helm chart gives each replica a hash of its pod template in this variable. If a
-# `GET /ready` request has the same hash in this header, the response echoes the header.
-# The replica never reveals the hash otherwise, because the hash covers settings with
-# passwords.
+# The Helm chart gives each replica a hash of its pod template in REVISION_VARIABLE. If
+# a `GET /ready` request has the same hash in REVISION_HEADER, the response echoes that
+# header. The replica never reveals the hash otherwise, because the hash covers settings
+# with passwords.
 REVISION_VARIABLE = "CHART_REVISION"
 REVISION_HEADER = "X-Registry-Revision"
 
@@ -21,8 +21,8 @@ REVISION_HEADER = "X-Registry-Revision"
 class Pod:
     """A pod's access to the API server.
 
-    The methods read their files each time, as the kubelet renews them. They raise
-    OSError if the pod does not mount its ServiceAccount's token.
+    The methods read their files each time, as the kubelet renews the files. The methods
+    raise OSError if the pod does not mount its ServiceAccount's token.
     """
 
     api_url: str

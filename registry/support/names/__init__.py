@@ -1,1 +1,1 @@
-"""The rules for names: addresses, labels, other datacenters, and what a token sees."""
+"""Rules for addresses, labels, remote names, and the names that a token may see."""

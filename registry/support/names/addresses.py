@@ -9,13 +9,13 @@ from functools import lru_cache
 # The cache size for canonical IPv6 hosts. It is enough for all hosts that are in
 # frequent use at one time.
 MAX_REMEMBERED = 4_096
-# Stands for the instance when a caller reports a call that found no instance. This text
-# is not a valid id or address, so it affects no breaker. Replicas of every version
-# accept it.
+# When a caller reports a call that found no instance, it sends this text in place of
+# the instance. The text is not a valid id or address, so it affects no breaker.
+# Replicas of every version accept it.
 NO_INSTANCE = "(none)"
 HTTPS_PORT = 443
-# The source addresses from which Istio's sidecar forwards connections from other
-# machines.
+# Istio's sidecar uses these source addresses when it forwards connections that come
+# from other machines.
 SIDECARS = ("127.0.0.6", "::6")
 
 _PORT_DIGITS = 5
@@ -59,8 +59,8 @@ def _canonical_ipv6(host: str) -> str:
         address = ipaddress.IPv6Address(bare)
     except ValueError:
         return bare.lower()
-    # Do not convert to lower case: a zone (fe80::1%eth0) is the case-sensitive name of
-    # an interface.
+    # Do not convert to lower case. The part after % in fe80::1%eth0 is the name of a
+    # network interface, which is case-sensitive.
     return str(address.ipv4_mapped or address)
 
 

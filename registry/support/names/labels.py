@@ -1,9 +1,9 @@
 """The labels of an instance, such as its zone, by which callers can select it.
 
-A row of ``LABELS`` makes a label a field of registrations, a filter of lists and picks,
-a field of responses, a key in Consul's and Eureka's metadata, and an option and a
-column of the command line. `docs/internals/development.md` lists what else a new label
-needs.
+Each label has a row in ``LABELS``. Through that row it becomes a field of registrations
+and of responses, a filter for lists and picks, a key in Consul's and Eureka's metadata,
+and an option and a column of the command line. `docs/internals/development.md` lists
+what else a new label needs.
 """
 
 from typing import NamedTuple

@@ -3,9 +3,9 @@
     request:   X-Registry-Members: 1c9d70e2
     response:  X-Registry-Members: 5f3a9c1e77b0 https://a:8100 https://b:8100
 
-A request carries a hash of the list that the client knows, like an ETag. The response
-has the header only if the list has changed. So a client keeps track of the members
-without any extra request.
+A request carries a hash of the client's current member list. The hash works like an
+ETag. The response has the header only if the list has changed. So a client keeps track
+of the members without any extra request.
 """
 
 import zlib

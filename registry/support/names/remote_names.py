@@ -31,7 +31,7 @@ def is_remote(name: str) -> bool:
 
 
 def may_be_login(name: str) -> bool:
-    """True if a name reads like ``user:password@host``, as ``orders:eu@west`` does."""
+    """True if a name, such as ``orders:eu@west``, looks like ``user:password@host``."""
     return ":" in name.rpartition(MARK)[0]
 
 

@@ -9,10 +9,10 @@ certificate that works with one Python version works with all:
   identifiers. Old clusters have such authorities, and earlier versions of our manual
   produced them.
 
-Where a certificate grants a permission, it must chain to a root: between replicas
-(``cluster/transport/``), and for a client's certificate at the HTTP port. Otherwise any
-stray certificate in a CA file could grant that permission. So those contexts are
-created elsewhere.
+In two places a certificate grants a permission: between replicas
+(``cluster/transport/``), and when a client presents one at the HTTP port. There the
+certificate must chain to a root, or any stray certificate in a CA file could grant that
+permission. So the contexts for those two places are created elsewhere.
 """
 
 import os

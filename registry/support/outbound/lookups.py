@@ -67,8 +67,8 @@ class Lookups(ThreadPoolExecutor):
 
         if are_threads_green() and not self._is_green:
             # gevent or eventlet has turned threads into greenlets since the loop was
-            # created. Such a loop never yields to a greenlet, so a new "thread" would
-            # never run. Run the job right here instead.
+            # created. A loop that was created before that never yields to a greenlet,
+            # so a new "thread" would never run. Run the job right here instead.
             run()
             return future
         running = [one for one in self._started if one.is_alive()]

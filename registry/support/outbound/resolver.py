@@ -4,12 +4,13 @@ A lookup cannot be interrupted, and takes many seconds if no name server answers
 event loop has too few threads for such slow lookups: libuv runs two lookups at a time,
 and uvloop queues even a connection to an IP address behind them.
 
-aiohttp prefers aiodns if that is installed. We avoid it, except for health checks:
+aiohttp prefers aiodns if that is installed. We avoid aiodns, except for health checks,
+for three reasons:
 
 - It caches an address for its TTL, which is ten minutes in Docker. For that long, it
   would miss a host that has moved.
 - Its threads cannot be paused for a fork.
-- It blocks the whole process if gevent patches threads after its import.
+- It blocks the whole process if gevent patches threads after aiodns was imported.
 
 ``cluster/transport/addresses.py`` and the health checks resolve names on their own.
 They must get the same addresses for a name as this module does.
@@ -31,9 +32,9 @@ from registry.support.outbound.lookups import (
     has_lookups,
 )
 
-# The maximum number of concurrent lookups per resolver. Further names wait. It is below
-# MAX_THREADS to leave room for threads that have delivered their result, but have not
-# ended yet.
+# The maximum number of concurrent lookups per resolver. Further lookups wait. The
+# number is below MAX_THREADS to leave room for threads that have delivered their
+# result, but have not ended yet.
 MAX_LOOKUPS = MAX_THREADS // 2
 RETRY_S = 0.02
 

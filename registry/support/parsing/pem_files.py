@@ -1,4 +1,4 @@
-"""Explains why OpenSSL cannot read a file with certificates or a key.
+"""Explains why OpenSSL cannot read a file with certificates or a private key.
 
 OpenSSL's own messages name neither the cause nor the remedy. OpenSSL also silently
 skips a certificate that follows a byte-order mark, so that a bundle loses its first
@@ -16,8 +16,8 @@ CERTIFICATE = "CERTIFICATE"
 KEY = "PRIVATE KEY"
 _HIDDEN = codecs.BOM_UTF8 + b"-----BEGIN"
 _BEGIN = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----")
-# The start of an ASN.1 SEQUENCE. Certificates, keys and PKCS #12 files in binary (DER)
-# form begin with it.
+# The start of an ASN.1 SEQUENCE. Certificates, private keys and PKCS #12 files begin
+# with it if they are in binary (DER) form.
 _BINARY = b"\x30\x82"
 
 

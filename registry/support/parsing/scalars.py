@@ -51,7 +51,7 @@ def whole_number(value: object) -> int | None:
 
 
 def number(value: object) -> float | None:
-    """Return a number, such as 1.5 and "1.5"; an int beyond 64 bits is infinite."""
+    """Parse a number, such as 1.5 or "1.5". An int beyond 64 bits gives infinity."""
     # Do not use isinstance, which would accept a boolean as an integer.
     if type(value) is int or type(value) is float:
         # Adding 0.0 turns -0.0 into 0.0, so that zero is always serialized the same

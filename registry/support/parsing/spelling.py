@@ -16,8 +16,8 @@ MAX_COMPARED_CHARS = 64
 # The size of the result cache. It helps because clients repeat a wrong name again and
 # again.
 REMEMBERED = 256
-# The minimum similarity for a suggestion, as difflib measures it, from 0 to 1. At 0.66,
-# "owner" would suggest "zone".
+# The minimum similarity for a suggestion, as difflib measures it, from 0 to 1. With a
+# minimum of 0.66, a client that sends "owner" would get the suggestion "zone".
 MIN_SIMILARITY = 0.7
 # How many unknown names of one object or query get a suggestion. Each search takes some
 # microseconds, and a request can hold thousands of names.

@@ -45,7 +45,7 @@ class LenientParser:
         self._before = b""
 
     def feed_data(self, data: bytes) -> tuple[list[Any], bool, bytes]:
-        """Return the requests, True if a WebSocket begins, and its first bytes."""
+        """Return (requests, whether a WebSocket begins, its first bytes)."""
         messages: list[Any] = []
         at, data = len(self._before), self._before + data
         self._before = data[-_MAX_NAME_BYTES:]

@@ -22,8 +22,8 @@ class RepairedResponseHandler(ResponseHandler):
     below_tls: asyncio.Transport | None = None
 
     def pause_reading(self) -> None:
-        # Pause only the transport. aiohttp would also pause the parser, which would
-        # then lose its unparsed bytes when TLS closes.
+        # Pause only the transport. aiohttp would also pause the parser, and a paused
+        # parser loses its unparsed bytes when TLS closes.
         self._reading_paused = True
         if self.below_tls is None:
             self._pause_transport_reading()

@@ -32,8 +32,8 @@ def ending_in_turn(tls_class: Any) -> Callable[..., Any]:
 
     All connections of a killed process end without ``close_notify``. The loop's own TLS
     class would close them all in one iteration. That can block a leader for so long
-    that its followers miss its heartbeats. The caller must set ``in_turn``, the
-    scheduler for the closes, on each instance.
+    that its followers miss its heartbeats. The caller must set ``in_turn`` on each
+    object of the subclass. That function schedules the closing of the connection.
     """
 
     class Tls(tls_class):  # type: ignore[misc]

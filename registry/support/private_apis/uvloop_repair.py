@@ -9,10 +9,10 @@ class RepairedUvloop(uvloop.Loop):
     """uvloop, except that it never closes a descriptor twice.
 
     If the first write on a socket that was passed as ``sock`` fails, uvloop closes the
-    descriptor, but the socket object keeps its number. The object later closes whatever
-    has that number by then: another connection, or a file of the Raft log. A peer can
-    trigger this by resetting the connection just before our Raft or TLS handshake.
-    aiohttp also passes its sockets as ``sock``.
+    descriptor, but the socket object keeps the descriptor's number. The object later
+    closes whatever has that number by then: another connection, or a file of the Raft
+    log. A peer can trigger this by resetting the connection just before our Raft or TLS
+    handshake. aiohttp also passes its sockets as ``sock``.
     """
 
     async def create_connection(self, *arguments: Any, **options: Any) -> Any:

@@ -17,7 +17,7 @@ from registry.version import DISTRIBUTION
 
 
 def install_advice(extras: str) -> str:
-    """Return advice on installing these extras. It ends with the command to run."""
+    """Return advice on installing these extras, ending with the command to run."""
     command = [sys.executable, "-m", "pip", "install"]
     if find_spec("pip") is None:  # uv makes environments without pip.
         command = ["uv", "pip", "install", "--python", sys.executable]

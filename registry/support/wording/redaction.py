@@ -24,11 +24,11 @@ _WITH_LOGIN = re.compile(r"(?<![^\s\"'<>])[^\s\"'<>]*@[^\s\"'<>]*")
 _HOST_AND_PATH = re.compile(r"[^/@:]*(:\d{1,5})?/")
 # Matches the scheme at the beginning of an address, even if a slash is missing.
 _SCHEME = re.compile(r"(\b[A-Za-z][A-Za-z0-9+.-]*:/+)")
-# Matches a host followed by something that is not a port number. That may be a user
-# name with a truncated password.
+# Matches what looks like host:port, except that the part after the colon is not a port
+# number. Such a text may really be a user name and a truncated password.
 _NO_PORT = re.compile(r"([^/?#:\s\[\]]+:)(?!\d{1,5}(?:[/?#\s,;\"']|\Z))[^/?#\s,;]+")
 _SECRETS = re.compile(
-    # The alternatives, in order: client tokens and member keys; Authorization values
+    # The alternatives, in order: client tokens and Raft keys; Authorization values
     # (only if longer than any ordinary word); assignments such as password=…; JWTs;
     # private keys.
     r"(?:(srt_|srk1:)[\w-]{8,}"
@@ -38,21 +38,22 @@ _SECRETS = re.compile(
     r"|(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----)[^\"']+)"
 )
 _PATH = re.compile("/(?!/)")
-# Matches the user and password of a URL. They normally end before the path, but a
-# password may itself contain a character such as "/".
+# Matches the user and password of a URL. They normally end before the first "/" of the
+# path, but a password may itself contain a character such as "/".
 _URL_LOGIN = re.compile(
     r"\A(\s*(?:[A-Za-z][A-Za-z0-9+.-]*:)?/+)?+(?:[^/?#]*|[^/?#\[:]*:(?!\d+[/?#]).*)@",
     re.DOTALL,
 )
 _PARAMETER = re.compile(r"[?&;#][^?&;#=]*=[^&#]+")
-# Matches each parameter name, including those nested in a value, as `key` in a=1;key=2.
+# Matches each parameter name, even inside another parameter's value, such as `key` in
+# a=1;key=2.
 _PARAMETER_NAME = re.compile(r"[?&;#]([^?&;#=]*)=(?!\Z)")
 # Short names that also indicate a secret, but only as the name of a URL parameter.
 _SECRET_PARAMETER = re.compile(
     r"(?:\A|[_.-])(?i:key|auth|authorization|pass|pw|sig|jwt)\Z|[a-z]Key\Z"
 )
 # Parameter names that end in "key" but hold harmless identifiers, such as sortKey. Any
-# other "key" may be a secret.
+# other parameter whose name ends in "key" may hold a secret.
 _NAMING_KEY = re.compile(
     r"(?i)(?:\A|\.)(?:board|bucket|build|business|cache|category|component|config"
     r"|correlation|country|dashboard|definition|entity|feature|field|filter|flag|foreign"
@@ -61,8 +62,9 @@ _NAMING_KEY = re.compile(
     r"|process|project|property|public|range|region|repo|repository|route|routing|row"
     r"|search|shard|sort|space|tab|tag|template|tenant|theme|topic|view)[_.-]?key\Z"
 )
-# Matches "(hidden)" in a URL, also with encoded brackets. After a slash it matches only
-# if an @ follows, because a path may really have a folder of this name.
+# Matches "(hidden)" in a URL, also with encoded brackets. Directly after a slash,
+# "(hidden)" matches only if an @ follows, because a path may really have a folder of
+# this name.
 _MARK = re.compile(r"(?<!/)(?:\(|%28)hidden(?:\)|%29)|(?:\(|%28)hidden(?:\)|%29)(?=@)")
 # A quick test for signs of a secret. Most texts have none, and need no full search.
 _SIGN = re.compile("=|srt_|srk1:|eyJ|earer |asic |-----BEGIN ")

@@ -1,5 +1,5 @@
 """`registry sync datacenter`: a link, whose source is another cluster.
 
-`replicas.py` asks that cluster for pages of `GET /export`, and `source.py` makes a list
-of them.
+`replicas.py` fetches that cluster's instances from `GET /export`, one response ("page")
+at a time. `source.py` joins the pages into one list.
 """

@@ -47,7 +47,10 @@ _MAX_REASON_CHARS = 300
 
 
 class Unreadable(Exception):
-    """No replica returned a page. ``is_final`` means that all refused the request."""
+    """`GET /export` failed at every replica.
+
+    ``is_final`` means that all of them refused the request.
+    """
 
     def __init__(self, why: str, *, is_final: bool = False) -> None:
         super().__init__(why)
@@ -55,7 +58,7 @@ class Unreadable(Exception):
 
 
 class Replicas:
-    """Fetches pages from one replica, and switches to the next when it fails."""
+    """Fetches `GET /export` from one replica. If it fails, switches to the next."""
 
     def __init__(
         self,
@@ -81,10 +84,11 @@ class Replicas:
         except ValueError as error:
             raise UnusableSetting(str(error)) from None
         self._session: aiohttp.ClientSession | None = None
-        # Maps each replica's URL to the reason why it has failed since the last page.
+        # Maps each replica's URL to the reason why it failed. Only failures since the
+        # last successful `GET /export` are kept.
         self._reasons: dict[str, str] = {}
-        # The services that the token could discover when the last list began. Empty if
-        # unknown.
+        # The services that the token could discover when the source last began to send
+        # its full list. Empty if unknown.
         self._permitted: Sequence[str] = ()
 
     def denies(self, name: str) -> bool:
@@ -93,7 +97,7 @@ class Replicas:
         return is_wanted and not matches(self._permitted or ("*",), name)
 
     def why_unreadable(self) -> str:
-        """Say why there has been no page lately."""
+        """Say why no replica has answered `GET /export` lately."""
         by_reason: dict[str, list[str]] = {}
         for url, why in sorted(self._reasons.items()):
             by_reason.setdefault(why, []).append(url)
@@ -101,7 +105,10 @@ class Replicas:
         return "; ".join(said) or f"{self._urls[0]}: no complete list in time"
 
     async def page(self, cursor: str | None, *, waits: bool) -> Export:
-        """Fetch one page, trying each replica at most once. Raises Unreadable."""
+        """Fetch one response of `GET /export`, trying each replica at most once.
+
+        Raises Unreadable.
+        """
         is_final = True
         for _ in range(len(self._urls)):
             url, wait = self._urls[0], "true" if waits and not self._reasons else None
@@ -109,7 +116,7 @@ class Replicas:
             try:
                 page = await self._ask(url, path, Export)
                 # A change of the token's permissions restarts the full list. So fetch
-                # the permissions again with the first page of each full list.
+                # the permissions again with the first response of each full list.
                 if page.first and self._token_file:
                     self._permitted = await self._ask_permitted(url)
             except Unreadable as error:

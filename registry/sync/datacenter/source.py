@@ -1,7 +1,7 @@
 """Keeps the list of another datacenter's instances.
 
-1. Pages are collected, and applied only when a page is marked complete. So a partly
-   received list removes nothing.
+1. The list arrives in parts ("pages"). They are collected, and applied only when a page
+   is marked complete. So a partly received list removes nothing.
 2. The source counts as lost only after failing for ``MAX_WAIT_S``, which is longer than
    an election there takes.
 3. The link sends its first report only once it has the first list, or has failed to get
@@ -10,14 +10,14 @@
 4. If the source cluster was recreated or restored, it lacks instances that still run.
    So copies from a former cluster stay for ``GRACE_S``. Each copy's digest begins with
    a hash of its cluster, so a restarted process also recognizes these copies, and
-   restarts the grace period. Their instances may be dead, so meanwhile the link reports
-   the lowest failover priority.
+   restarts the grace period. The instances of these copies may be dead, so during the
+   grace period the link reports the lowest failover priority.
 5. The copy of an elected instance loses the tag ``leader`` once the source no longer
    shows the service's leader at the copy's address, even if the copy itself stays. A
    tag that was set by hand is removed only if the service has an elected leader.
 6. If the token loses the permission for a service, that service's copies are removed.
-   That is reported as a problem until the permission returns or the process ends, since
-   callers here may still need the service.
+   The lost permission is reported as a problem until the permission returns or the
+   process ends, since callers here may still need the service.
 """
 
 import asyncio
@@ -48,13 +48,15 @@ from registry.sync.source_listing import (
 )
 from registry.wire.syncs import Copy, Export, ExportedInstance
 
-# The source counts as lost after MAX_WAIT_S without a page, or INCOMPLETE_S without a
-# complete one. A replica holds a page back for up to 5 s if nothing changes.
+# A page is one response of `GET /export`. The source counts as lost after MAX_WAIT_S
+# without any page, or after INCOMPLETE_S without a page that is marked complete. If
+# nothing changes, a replica waits up to 5 s before it sends a page.
 MAX_WAIT_S, INCOMPLETE_S = 12.0, 60.0
-# The shorter timeout that applies at startup, if all replicas of the source fail.
+# A shorter timeout that replaces MAX_WAIT_S at startup, if all replicas of the source
+# fail.
 FIRST_MAX_WAIT_S = 5.0
-# The pause after a complete page, which lets changes accumulate, and the pause after
-# all replicas have failed.
+# The pause after a response that completes the list, which lets changes accumulate, and
+# the pause after all replicas have failed.
 GATHER_S, RETRY_S = 0.05, 0.5
 GRACE_S = 600.0
 MAX_LOGGED = 100
@@ -90,8 +92,8 @@ class DatacenterSource(Source):
         self._grace_s = grace_s
         self._now_s = now_s
         self._cursor: str | None = None
-        # The addresses received since the last complete page, which are not applied
-        # yet.
+        # The addresses that have been received but not applied yet. They are applied
+        # when a response is marked complete.
         self._pending: dict[Key, list[ExportedInstance]] = {}
         self._is_new_list = False
         self._rewinds = 0
@@ -113,7 +115,8 @@ class DatacenterSource(Source):
         self._grace_ends_s: float | None = None
         # True if the last listing kept copies from a former cluster.
         self._keeps = False
-        # The times of the last page, and of the last complete one.
+        # When the last response of `GET /export` arrived, and when the last one that
+        # was marked complete arrived.
         self._page_at_s = self._complete_at_s = now_s()
         # The age of the list when the source began to count as lost.
         self._age_s = 0.0
@@ -139,7 +142,7 @@ class DatacenterSource(Source):
             self._lose(self._replicas.why_unreadable())
 
     async def read(self, *, waits: bool = True) -> float:
-        """Read one page, and return how long to pause."""
+        """Read one response of `GET /export`, and return how long to pause."""
         is_current = not (self.error or self._pending or self._is_new_list)
         try:
             page = await self._replicas.page(self._cursor, waits=waits and is_current)
@@ -178,7 +181,8 @@ class DatacenterSource(Source):
         touched = set()
         for key in pending:
             for service_id in self._ids.pop(key, ()):
-                # Keep the instance if an earlier page has shown it at another address.
+                # Keep the instance if an earlier response has shown it at another
+                # address.
                 if self._wanted.get(service_id, (None,))[0] == key:
                     del self._wanted[service_id]
                     touched.add(service_id)
@@ -252,8 +256,8 @@ class DatacenterSource(Source):
         )
 
     def listing(self) -> SourceListing:
-        # An earlier process may have written copies with a token that had more
-        # permissions.
+        # Also look for revoked services among the existing copies. An earlier process
+        # may have written them with a token that had more permissions.
         self._note_revoked(plain_name(one.service_name) for one in self.reserved.copies)
         self._problems = self._token_problems()
         kept = self._kept()
@@ -281,7 +285,7 @@ class DatacenterSource(Source):
         return [self._wanted[one][1] for one in ids if one in self._wanted]
 
     def _kept(self) -> Collection[str]:
-        """Return the origins of a former cluster's copies that are kept (rule 4)."""
+        """Return the origins of the kept copies from a former cluster (rule 4)."""
         kept = {
             one.origin
             for one in self.reserved.copies
@@ -317,9 +321,9 @@ class DatacenterSource(Source):
         """Return the link's fields for the sync's report.
 
         The reported age is the list's age at the moment when the source was lost, and
-        the registry adds the time since then. The registry must do that part, because a
-        standby process that takes over cannot measure the age of the copies with its
-        own clock.
+        the registry adds the time since then. The registry must measure that time,
+        because a standby process that takes over cannot measure the age of the copies
+        with its own clock.
         """
         return {
             "failover": self._failover,

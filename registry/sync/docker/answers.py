@@ -75,7 +75,8 @@ class _State(_Answer):
     exit_code: int = 0
     oom_killed: bool = msgspec.field(name="OOMKilled", default=False)
     health: _Health = msgspec.field(default_factory=_Health)
-    # Only Podman's own API has this field. Any signal from `podman kill` sets it, too.
+    # Only Podman's own API has this field. Podman also sets it when `podman kill` sends
+    # any signal.
     stopped_by_user: bool = False
 
 
@@ -133,7 +134,7 @@ def decode[T](text: bytes, kind: type[T]) -> T:
 
 
 def _read(value: object, kind: Any) -> Any:
-    """Convert as much of a value as fits the type. Return None if nothing does."""
+    """Convert the parts of a value that fit the type. Return None if no part fits."""
     try:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError:

@@ -68,7 +68,10 @@ class Address:
 
     @classmethod
     def of(cls, environment: Mapping[str, str]) -> Self:
-        """Read the variables as docker's own client does. Raises UnusableSetting."""
+        """Read the environment variables, as docker's own client does.
+
+        Raises UnusableSetting.
+        """
         given = environment.get("DOCKER_HOST", "").strip()
         if not given and environment.get("DOCKER_CONTEXT", "") not in ("", "default"):
             raise UnusableSetting(
@@ -233,8 +236,8 @@ class Engine:
         try:
             return await self._read(Container, path)
         except Refused as error:
-            # Check the text, because a proxy that has lost its route also responds with
-            # 404.
+            # Test the error's text too, because a proxy that cannot route the request
+            # also responds with 404.
             if "no such container" in str(error).lower():
                 return None
             raise

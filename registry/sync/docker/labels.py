@@ -23,7 +23,8 @@ from registry.support.parsing.spelling import MAX_COMPARED_CHARS, Names
 
 PREFIX = "service-registry."
 HOST_RULE = "a name or an IP address that callers can reach, without a port"
-# `docker compose run` gives its container all labels of the service.
+# Marks a container from `docker compose run`. Such a container gets all labels of its
+# Compose service, but is not synced.
 _ONE_OFF = "com.docker.compose.oneoff"
 # A label prefix at least this similar to PREFIX (about one wrong letter) counts as a
 # typo of it.
@@ -70,8 +71,8 @@ def _kind(text: str) -> str | None:
     return text.lower() if text.lower() in CHECK_KINDS else None
 
 
-# Maps each field to its parser, which returns None for an invalid value, and to the
-# rule that the error then shows.
+# Maps each field to its parser, and to the rule that an error message shows. A parser
+# returns None for an invalid value.
 _FIELDS: dict[str, tuple[Callable[[str], object], str]] = {
     **dict.fromkeys(("name", "network", "health-endpoint", *LABEL_NAMES), (str, "")),
     "port": (_port, "one port inside the container, such as 80 or 53/udp"),

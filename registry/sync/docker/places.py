@@ -51,8 +51,8 @@ def machine_of(
         for one in running
         for attached in (one.network_settings.networks or {}).values()
     ]
-    # The checks below also detect a sync that runs in a container with the same host
-    # name as the machine.
+    # A sync in a container may have the same host name as the machine, and so pass the
+    # test above. The tests below detect that case, too.
     gateways = {one.gateway for one in networks if one.gateway}
     if gateways and not any(map(has, gateways)):
         return Machine(doubt="the sync has another network than the engine")

@@ -83,7 +83,7 @@ class Run:
 
     @property
     def is_undecided(self) -> bool:
-        """True while this may be either `docker kill` or `docker rm -f`."""
+        """True while the cause of the end may be `docker kill` or `docker rm -f`."""
         return KILL in self.signals and self.is_removed is None and not self._is_stopped
 
     @property
@@ -114,8 +114,8 @@ class PodmanRun(Run):
     """A run under Podman. It infers the event "stop", which Podman never sends."""
 
     # True if the container was started with --rm, so the engine removes it when it
-    # ends. We assume True until an inspection shows otherwise. If this is True, a
-    # removal does not prove that a user ran `rm -f`.
+    # ends. We assume True until an inspection shows otherwise. While it is True, the
+    # container's removal does not prove that a user ran `rm -f`.
     removes_itself: bool = True
 
     def _note(self, action: str, details: dict[str, str]) -> None:
@@ -128,8 +128,8 @@ class PodmanRun(Run):
             self.signals[self.stop_signal] = self.last_event_ns / 1e9
 
     def inspected(self, found: Container | None) -> None:
-        # Only the first inspection after the end counts: an operator may clean up
-        # later.
+        # Only the first inspection after the container's end counts, because an
+        # operator may remove the container later.
         if self.is_removed is not None:
             return
         if found is None:

@@ -3,15 +3,17 @@
 The container that has the network is called the owner. Another container joins the
 network that the owner has at that moment. When the owner ends, the engine disconnects
 that network, and gives the owner's next run a new one. The other container keeps
-running in the old, dead network. No field shows that, so we compare the start times.
+running in the old, dead network. No field of the API shows that, so we compare the
+start times of the two containers.
 """
 
 from collections.abc import Awaitable, Callable
 
 from registry.sync.docker.answers import NEVER, Container
 
-# The maximum length of a chain of owners. An owner may itself share a network, and
-# docker allows cycles among ended containers.
+# The maximum length of a chain of network owners. Chains occur because an owner may
+# itself use another container's network. Among ended containers, docker even allows
+# cycles.
 MAX_OWNERS = 8
 
 
@@ -41,7 +43,8 @@ async def join_owner(
         owner = found
     container.host_config.network_mode = owner.host_config.network_mode
     container.network_settings = owner.network_settings
-    # The host's network outlasts every container.
+    # A container cannot lose the host's network, because that network outlasts every
+    # container.
     if owner is container or owner.host_config.network_mode == "host":
         return ""
     name = owner.name.lstrip("/")

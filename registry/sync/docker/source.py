@@ -95,8 +95,8 @@ class DockerSource(Source):
         self._list_problems: list[str] = []
         # The addresses of the copies that the registry has, by their ids.
         self._recalled: dict[str, tuple[str, int]] = {}
-        # The following dicts are keyed by container id. Each round drops ended
-        # containers.
+        # The following dicts are keyed by container id. Ended containers are dropped
+        # from them with each full listing.
         self._containers: dict[str, Container] = {}
         # For each container whose last inspection failed, the reason.
         self._unread: dict[str, str] = {}
@@ -177,8 +177,9 @@ class DockerSource(Source):
         return ours
 
     async def _identify(self, engine: Engine, info: Info) -> None:
-        # Use both the name and the id: cloned machines share the engine's id, and
-        # unrelated machines may share a name.
+        # Build the identity from both the machine's name and the engine's id. Cloned
+        # machines have the same engine id, and unrelated machines may have the same
+        # name.
         readable = f"docker-{info.name}"
         identity = unique_name(readable, info.name, info.id)
         if identity != self.identity and (await engine.info()).id != info.id:
@@ -255,7 +256,7 @@ class DockerSource(Source):
             group.create_task(self._inspect(engine, container_id))
 
     async def _poll(self, engine: Engine, group: asyncio.TaskGroup) -> None:
-        """Poll for containers that Podman is stopping: they vanish from its list."""
+        """Poll for containers that Podman is stopping, which it no longer lists."""
         while engine.is_podman:
             await asyncio.sleep(self._poll_s)
             # Ignore errors here: the event stream and the next full listing show
@@ -360,14 +361,15 @@ class DockerSource(Source):
                     if not (unplugged and last):
                         cause = unplugged or error
                         problems.append(f"{origin}, service {one.name}: {cause}")
-                        # Keep an existing copy if this process has never found an
-                        # address for the container, as an option of the sync may be
-                        # wrong.
+                        # If this process has never found an address for the container,
+                        # keep any existing copy, because one of the sync's options may
+                        # be wrong.
                         is_unknown = not placed or _is_unknown(container, error)
                         if is_unknown and not health_problem:
                             kept.add(container.id)
                         continue
-                    # Keep the copy, as unhealthy: a removal would hide the outage.
+                    # Keep the copy, but mark it as unhealthy. Removing it would hide
+                    # the outage.
                     host, port = last
                 placed[one.prefix] = host, port
                 body = {"name": one.name, "host": host, "port": port, **one.fields}
@@ -403,14 +405,14 @@ class DockerSource(Source):
 def _mark(container_id: str) -> str:
     """Return the short container id that is part of a copy's origin text.
 
-    So a new container that reuses a name has a different origin, and does not keep the
-    old container's copy.
+    Because of this id, a new container that reuses a name has a different origin, and
+    does not keep the old container's copy.
     """
     return f"({container_id[:12]})"
 
 
 def _is_unknown(container: Container, error: ValueError) -> bool:
-    """True if a container with no known address may still be at its former one."""
+    """True if a container whose address is unknown may still have its old one."""
     settings = container.network_settings
     is_unreported = settings.ports is None or settings.networks is None
     return is_unreported or isinstance(error, MachineUnknown)

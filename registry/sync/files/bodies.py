@@ -1,8 +1,8 @@
 """Validates a file's ``POST /register`` body with the server's parser. No I/O.
 
 The server must accept what older versions accepted, so it only warns about a health
-check that it cannot run, and ignores unknown fields. In a file, such a check and an
-unknown field are both errors.
+check that it cannot run, and ignores unknown fields. In a file, both mistakes are
+errors.
 """
 
 import re
@@ -90,7 +90,8 @@ def _named_check(sent: object, path: str, machine: object, warn: Warn) -> object
         warn(f"{path}remove_after_seconds {STAYS}")
     host = check.get("host")
     if host and isinstance(host, str) and (is_loopback(host) or is_wildcard(host)):
-        check["host"] = machine  # On loopback, a replica would probe its own machine.
+        # With a loopback address, a replica would probe its own machine.
+        check["host"] = machine
     return check
 
 

@@ -170,7 +170,8 @@ def _check(sent: Document, default_id: str, machine: str) -> NamedCheck:
     try:
         check = checks.translated(sent, check_id, Address(machine, 0))
     except InvalidField as error:
-        # Reword the error: it suggests a TTL check, which a file cannot have.
+        # Reword the error, because it suggests a TTL check. A definition in a file
+        # cannot have a TTL check.
         detail = error.detail.replace("use TTL, ", "use ")
         detail = detail.replace("TTL must be > 0, or give", "HTTP is missing: give")
         raise InvalidField(detail, field=error.field) from None

@@ -43,7 +43,10 @@ _TARGETS = (
 
 
 def origin_of(name: str) -> str:
-    """Return the origin of the copies of a file, given its relative path."""
+    """Return the ``origin`` of the copies that are made from a file.
+
+    ``name`` is the file's relative path.
+    """
     return stored(f"file {name}")
 
 
@@ -96,8 +99,8 @@ class File:
         self.may_hide_checks = False
         # A warning about the whole file.
         self._remark = ""
-        # True if the file is probably not meant for this sync. Even then, any copies
-        # that the registry has from this file are kept.
+        # True if the file is probably not meant for this sync. Even then, any existing
+        # copies that were made from this file are kept.
         self._is_skipped = False
         self._cached: tuple[object, DefinedServices] = (None, DefinedServices())
 

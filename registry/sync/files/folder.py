@@ -1,15 +1,15 @@
 """Reads the files of a folder once they are complete. Everything here may block.
 
 It polls, as that also works for swapped symlinks, new mounts and network file systems.
-A file is *unknown* if its content cannot be trusted now. Its copies then stay as they
-are.
+A file is *unknown* if its content cannot be trusted now. The copies (registrations)
+that were made from it then stay as they are.
 
 1. Changes are applied together, once the folder has been unchanged for SETTLE_S. If
    that does not happen within MAX_WAIT_S, only the files that keep changing are
    unknown.
 2. A file that is empty, broken, unreadable or open for writing is unknown. For the
-   first MAX_WAIT_S that a file is open, no copy of any file is removed, as services may
-   be moving into the open file.
+   first MAX_WAIT_S that a file is open, no service's copy is removed, whichever file
+   defined it. Services may be moving into the open file.
 3. A folder that is missing or has no definition file is an error.
 4. A file that disappears is unknown, as a deploy may bring it back. It counts as
    deleted once it has been missing for MISSING_S and no new file has appeared in that
@@ -87,9 +87,9 @@ class Folder:
         self._path, self._sync, self._host, self._now = path, sync, host, now
         self._writers = Writers()
         self._entries: dict[str, _Entry] = {}
-        # For rule 1: the time of the last change, and the time at which the current
-        # series of changes began. The second time is infinite while the folder is
-        # unchanged.
+        # For rule 1 in the module's docstring: the time of the last change, and the
+        # time at which the current series of changes began. The second time is infinite
+        # while the folder is unchanged.
         self._changed_s = self._unrest_began_s = now()
         # For rule 2: since when each file has been open for writing, or changing.
         self._open_since_s: dict[str, float] = {}
@@ -107,15 +107,16 @@ class Folder:
         self._writers.close()
 
     def look(self) -> SourceListing | None:
-        """Return the listing, or None until the folder has settled. Raises Unusable.
+        """Return the folder's listing, or None until its files have stopped changing.
 
-        It returns the same object as long as nothing changes.
+        The same object is returned as long as nothing changes. Raises Unusable.
         """
         try:
             scan = self._scan()
         except Unusable:
             self._note({})
-            # Restart the timers of missing files when the folder is back.
+            # Forget when each missing file disappeared, so that its timer restarts once
+            # the folder can be read again.
             self._listed |= {n: one.had_checks for n, one in self._missing.items()}
             self._missing, self._basis = {}, None
             if self._is_settling():
@@ -194,7 +195,8 @@ class Folder:
         renamed = self._listed.keys() - read.keys()
         named_missing = sorted(missing.keys() - {_UNSEEN})
         unknown = set(map(origin_of, {*found.unknown, *renamed, *named_missing}))
-        # An unreadable entry may be a folder, so keep the copies below it, too.
+        # An unreadable entry may be a folder, so also keep the copies that came from
+        # files inside it.
         below = tuple(f"{origin}/" for origin in unknown)
         present = set(map(origin_of, read))
 

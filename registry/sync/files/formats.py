@@ -85,7 +85,8 @@ class Text:
     def as_typed(self) -> list[Any]:
         """Return the documents with each value as it was typed: 1.10 stays "1.10".
 
-        Raises ValueError if a key is repeated in HCL, and would replace a value.
+        Raises ValueError if an HCL file repeats a key, and the repeat would replace an
+        earlier value.
         """
         if not self.documents:
             return []
@@ -179,7 +180,7 @@ def _shaped(
 
 
 def place_of(path: str) -> Place:
-    """Return the steps to a field that an error names, such as `checks[0].port`."""
+    """Split a field's path from an error, such as `checks[0].port`, into its steps."""
     return tuple(key or int(index) for index, key in _STEP.findall(path))
 
 
@@ -201,7 +202,7 @@ def _quote(found: re.Match[str]) -> str:
 
 
 def _fields(marked: object) -> Iterator[tuple[str, int, object]]:
-    """Yield key, position and value. The name of a TOML table has the position 0."""
+    """Yield each field's name, position and value. A TOML table has position 0."""
     if isinstance(marked, dict):
         for key, value in marked.items():
             found = _MARKED.fullmatch(key)
@@ -221,7 +222,7 @@ def _repeated_key(marked: object) -> int | None:
 
 
 def _plain(value: object, place: Place) -> Any:
-    """Return a copy that JSON can hold without loss."""
+    """Return the value, rebuilt from types that JSON can hold without loss."""
     if len(place) > MAX_DEPTH:
         raise Mistake("this is nested too deeply", *place)
     if isinstance(value, str):

@@ -1,8 +1,9 @@
 """Parses HCL 1, the language of Consul's agent, into JSON values. Does no I/O.
 
-Lark does the parsing. The libraries for HCL do not fit: python-hcl2 reads Terraform's
-HCL 2, which has no commas or quoted keys in blocks and evaluates `${…}`, and pyhcl gets
-escapes wrong. The rules here are those of github.com/hashicorp/hcl, version 1.
+Lark does the parsing. The libraries for HCL do not fit: pyhcl gets escapes wrong, and
+python-hcl2 reads Terraform's HCL 2. That language allows no commas or quoted keys in
+blocks, and it evaluates `${…}`. The rules here are those of github.com/hashicorp/hcl,
+version 1.
 
 As in Consul, a repeated key adds its blocks or items to the earlier ones, and replaces
 an earlier text or number. To allow that, each block is returned as a list of one

@@ -69,9 +69,9 @@ class Scan:
     ) -> None:
         self._path, self._max_file_bytes = path, max_file_bytes
         self._on_folder, self._entries = on_folder, 0
-        # The stamp of each file, by relative path.
+        # The fingerprint (``Stamp``) of each file, by relative path.
         self.stamps: dict[str, Stamp] = {}
-        # The files with other extensions.
+        # The files whose extensions are not in ENDINGS.
         self.ignored: list[str] = []
         # The folders that hold nothing but hidden files and backups. A folder with a
         # placeholder such as .gitkeep does not count.

@@ -24,7 +24,7 @@ IDLE_CPU_SHARE = 0.05
 MAX_PAUSE_S = 2.0
 ADDRESS_EACH_S = 30.0
 
-# The result of a scan. None means that the folder has not settled yet.
+# The result of a scan. None means that the folder's files are still changing.
 _Result = SourceListing | Exception | None
 
 
@@ -55,9 +55,10 @@ class FileSource(Source):
         readable = f"files-{machine.partition('.')[0]}-{os.path.basename(path)}"
         super().__init__(name or unique_name(readable, machine, path))
         # The identity decides which process may take over this sync, so it may contain
-        # only values that a legitimate successor also has. A replacement container has
-        # the same arguments, but another host name. Two runs of a CI pipeline have
-        # nothing in common, so a sync with --once has no identity.
+        # only values that a legitimate successor also has. In a container it therefore
+        # uses the argument --host, because a replacement container has the same
+        # arguments but another host name. Two runs of a CI pipeline have nothing in
+        # common, so a sync with --once has no identity.
         if not once:
             place = f"container-{host}" if in_container else machine
             self.identity = unique_name(f"{place}{path}", place, path)
@@ -68,8 +69,8 @@ class FileSource(Source):
                 " or remove these copies: set --name in a pipeline or a container"
             )
         self._host = host
-        # ``machine`` is not used in a single run or a container. For example, the
-        # machine of a CI pipeline runs none of the services.
+        # Do not use the host name (``machine``) with --once, or in a container. For
+        # example, the machine of a CI pipeline runs none of the services.
         self._host_name = "" if once or in_container else machine
         self._urls = () if once or host else urls
         self._address = host
@@ -121,7 +122,8 @@ class FileSource(Source):
             with suppress(RuntimeError):  # The loop has ended.
                 loop.call_soon_threadsafe(results.put_nowait, result)
 
-        # Not in an executor, because the process would wait for a hung thread on exit.
+        # Use a daemon thread and not an executor. On exit, the process would wait for
+        # an executor's thread even if it hangs.
         threading.Thread(target=self._watch, args=(notify, stop), daemon=True).start()
         last: _Result = None
         try:

@@ -1,9 +1,9 @@
 """Detects whether a program has a file open for writing. Works only on Linux.
 
-The kernel refuses a read lease on such a file. That test is exact, but only the file's
-owner and root may take a lease. For other users we fall back to inotify, which shows
-that a file was modified and not closed since. inotify misses writes that happened
-before we began to watch the file's folder.
+The kernel refuses a read lease (fcntl's F_SETLEASE) on a file that is open for writing.
+That test is exact, but only the file's owner and root may use it. For other users we
+fall back to inotify, which shows that a file was modified and not closed since. inotify
+misses writes that happened before we began to watch the file's folder.
 """
 
 import ctypes
@@ -22,8 +22,8 @@ _EVENT = struct.Struct("iIII")
 # The read size for inotify. It holds the 16,384 events that the kernel queues by
 # default, if the file names have usual lengths.
 _READ_BYTES = 1 << 20
-# The file system types of NFS and SMB, from <linux/magic.h>. They refuse a lease even
-# on a file that no program writes.
+# The file system types of NFS and SMB, from <linux/magic.h>. They refuse a file lease
+# (F_SETLEASE) even if no program is writing to the file.
 _REMOTE = (0x6969, 0xFF534D42, 0xFE534D42)
 
 
@@ -61,9 +61,9 @@ class Writers:
         """
         if sys.platform == "linux" and not self._is_remote(descriptor):
             try:
-                # If a writer opens the file while we hold the lease, the kernel sends a
-                # signal. The default, SIGIO, would end the process, so choose a
-                # harmless signal.
+                # If a writer opens the file while we hold the file lease (F_SETLEASE),
+                # the kernel sends a signal. The default, SIGIO, would end the process,
+                # so choose a harmless signal.
                 fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)
                 fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_RDLCK)
                 fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_UNLCK)
@@ -81,7 +81,7 @@ class Writers:
         return (self.watch(folder), os.fsencode(name)) in self._unclosed
 
     def _is_remote(self, descriptor: int) -> bool:
-        # The first field of struct statfs is the type.
+        # The first field of struct statfs is the type of the file system.
         statfs = (ctypes.c_ulong * 32)()
         self._libc.fstatfs(descriptor, statfs)
         return statfs[0] in _REMOTE

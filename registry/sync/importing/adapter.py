@@ -28,7 +28,7 @@ CONCURRENT_REQUESTS = 32
 MAX_WAIT_S = 600.0
 NOT_FOUND = 404
 
-# Identifies an instance on both sides.
+# Identifies an instance, both at the source and in this registry.
 Key = tuple[str, ...]
 
 
@@ -61,7 +61,7 @@ class Registrant[D]:
     # True for a copy whose service has reported a check to this registry itself, and so
     # has moved here.
     is_claimed: bool = False
-    # True if an election at the source has given it the tag ``leader``.
+    # True if an election at the source has given this instance the tag ``leader``.
     is_elected: bool = False
 
     @property
@@ -85,8 +85,8 @@ class InstanceList[D]:
     """All instances that the source, or this registry, lists."""
 
     records: dict[Key, Registrant[D]] = field(default_factory=dict)
-    # Other values in the list that a restart of the source would change or remove. They
-    # help to detect a restart.
+    # Values in the source's list, other than the records, that a restart of the source
+    # would change or remove. They help to detect a restart.
     witnesses: list[str] = field(default_factory=list)
     # One message for each thing that the source has but that cannot be copied.
     gaps: list[str] = field(default_factory=list)
@@ -142,7 +142,7 @@ class SourceAdapter[D](Protocol):
         """
 
     async def read_here(self) -> InstanceList[D]:
-        """Return this registry's instances, for adapters that compare with them."""
+        """Return this registry's instances, if the adapter needs them to compare."""
         return InstanceList()
 
     async def count_hidden(self) -> int:
@@ -165,7 +165,7 @@ class MarkingAdapter[D](SourceAdapter[D], Protocol):
     separates: bool
 
     def sharing(self, record: Registrant[D]) -> Registrant[D]:
-        """Return a record whose copy opts out of exclusive addresses."""
+        """Return a variant of the record that opts out of exclusive addresses."""
 
     async def cause_of_end(self, record: Registrant[D]) -> str:
         """Return why the copy of a record has ended here; empty if that is unknown."""
@@ -202,7 +202,7 @@ class MarkingAdapter[D](SourceAdapter[D], Protocol):
         return record
 
     def export_key(self, record: Registrant[D]) -> Key:
-        """Return the key that an instance of this registry gets at the source."""
+        """Return the ``Key`` under which an instance is exported to the source."""
 
     async def export(self, record: Registrant[D], mark: str) -> None:
         """Register an instance of this registry at the source, or update it."""
@@ -222,7 +222,8 @@ async def for_each[T](
 ) -> None:
     """Do the work for each item, for ``at_once`` of them at a time.
 
-    The first error cancels the rest, and is raised without a group around it.
+    The first error cancels the remaining work. It is raised directly, not inside an
+    ExceptionGroup.
     """
     remaining = iter(items)
 

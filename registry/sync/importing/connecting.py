@@ -1,4 +1,4 @@
-"""Detects the kind of an import's source, and builds the run for it."""
+"""Detects the kind of an import's source, and builds the ``Run`` for it."""
 
 import ssl
 from collections.abc import AsyncIterator
@@ -108,7 +108,10 @@ async def follow(options: Options, report: Report, warn: Warn) -> int:
 async def connected(
     options: Options, report: Report, warn: Warn, clock: Clock = now_s
 ) -> AsyncIterator[Run[Any]]:
-    """Build the run for the source's kind. Raises RegistryError or UnusableSetting."""
+    """Build the ``Run`` for this kind of source.
+
+    Raises RegistryError or UnusableSetting.
+    """
     # The source and this registry each get their own connections, credentials and CAs,
     # and no redirect is followed. So neither gets the other's secrets.
     async with (

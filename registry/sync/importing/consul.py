@@ -1,17 +1,17 @@
 """Consul's API for `registry import`.
 
 The import registers a copy in the way that the service itself would, and on behalf of
-the service's node (`X-Forwarded-For`). So several nodes may use the same id, and each
-node finds its own copy under that id.
+the service's node (`X-Forwarded-For`). So several nodes may use the same service id,
+and each node finds its own copy under that id.
 
 Consul does not show how a check is defined. So each check becomes a TTL check with the
 same id, and the import reports its results. The import's outputs begin with
 ``OUTPUT_PREFIX``. Any other output comes from the service itself, and shows that it has
 moved here.
 
-A node's checks and maintenance become one more check of each copy, which ends with the
-copy. A separate record for the machine would outlast the import, and could keep
-services that have moved here off the list.
+A node's checks and maintenance are summarized in one extra check on each copy. That
+check ends with the copy. A separate record for the machine would outlast the import,
+and could keep services that have moved here off the list.
 """
 
 import ipaddress
@@ -50,7 +50,8 @@ API = "Consul"
 # The TTL of a copy's checks. Once the service has moved here, it must also report its
 # checks at least this often.
 TTL_S = 300.0
-# If a copy gets no check results, it is removed this long after its checks have failed.
+# If a copy's checks get no more results, they fail. The copy is removed this long after
+# that.
 REMOVE_AFTER_S = 3600.0
 OUTPUT_PREFIX = "at the source"
 # The notes on a copy's checks: REPORTED for TTL checks, which the service reports
@@ -152,7 +153,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class ConsulDetails:
-    """All that is mirrored of a service."""
+    """All the data of a service that is copied."""
 
     # The body for `agent/service/register`, without checks and without the import's
     # marks.
@@ -163,7 +164,7 @@ class ConsulDetails:
     # The IP address on whose behalf the copy is registered: usually that of the
     # service's node.
     origin: str = field(compare=False)
-    # The datacenter of its node.
+    # The datacenter of the service's node.
     datacenter: str = field(default="", compare=False)
 
 
@@ -295,8 +296,8 @@ class Consul(ApiAdapter[ConsulDetails]):
     async def _refuse_to_replace(self, record: ConsulRecord) -> None:
         """Raise Refused if the copy would replace a service's own registration.
 
-        That can happen if the registration has no checks, as any new registration with
-        the same id then replaces it.
+        That can happen if the service's own registration has no checks. Any new
+        registration with the same id then replaces it.
         """
         if record.service_id not in self._own_ids:
             return
@@ -337,7 +338,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         if found.key != record.key:
             return ""
         # The service has not taken over its copy, so it must have registered here from
-        # another address. The copy is then not needed.
+        # another address. Remove the copy, which is no longer needed.
         if not found.is_claimed:
             await self.remove(found)
             return ""
@@ -354,7 +355,7 @@ class Consul(ApiAdapter[ConsulDetails]):
     async def _end_maintenance(
         self, record: ConsulRecord, own: ConsulRecord, *, is_listed: bool
     ) -> str:
-        """End a maintenance that came from the copy, if the source has ended it."""
+        """End a maintenance inherited from the copy, if it has ended at the source."""
         reason = record.details.maintenance
         if reason is None or own.details.maintenance is None or own.key != record.key:
             return ""
@@ -390,9 +391,10 @@ class Consul(ApiAdapter[ConsulDetails]):
         )
 
     def export_key(self, record: ConsulRecord) -> Key:
-        """Return a made-up node for the export.
+        """Return the name of a made-up Consul node, on which to register the export.
 
-        On a real node, Consul's agent would remove the service as unknown.
+        On a real node, Consul's agent would remove the service, because the agent does
+        not know it.
         """
         host = re.sub("[^A-Za-z0-9]", "-", record.host)[:40]
         return (f"registry-{host}-{_digest(record.key).hex()[:12]}",)
@@ -449,8 +451,8 @@ async def _read(side: Side, *, is_source: bool) -> InstanceList[ConsulDetails]:
         if is_source and name == _SERVERS:
             listing.witnesses += [record.stamp for record in records]
         elif is_source:
-            # If several records have the same key, the last one wins. So sort passing
-            # records last.
+            # If several records have the same ``key``, the last one wins. So put the
+            # records with passing checks at the end.
             listing.add(sorted(records, key=_is_failing, reverse=True))
             twins.extend(_twins(records))
         else:  # A service's own registration must win over a copy of it.
@@ -465,7 +467,7 @@ async def _read(side: Side, *, is_source: bool) -> InstanceList[ConsulDetails]:
 
 
 def _twins(records: list[ConsulRecord]) -> Iterator[str]:
-    """Describe the instances that differ only in their node."""
+    """Describe the instances that differ only in their Consul node."""
     counts = Counter(record.key for record in records)
     for key, record in {record.key: record for record in records}.items():
         if counts[key] > 1:
@@ -574,9 +576,9 @@ def _node_check_id(service_id: str) -> str:
 def _definition(check: Check) -> dict[str, str]:
     """Return the definition of a copy's TTL check.
 
-    If the service itself can report the check, the check starts as critical. Starting
-    as passing would give it an empty output, which would look like a report from the
-    service.
+    If the service itself can report the check, the check starts as critical. A check
+    that starts as passing has an empty output, and that would look like a result that
+    the service has sent.
     """
     return {
         "CheckID": check.id,

@@ -106,10 +106,10 @@ class Earlier(SourceAdapter[EarlierDetails]):
         self._is_like_ours = False
 
     async def read_source(self) -> InstanceList[EarlierDetails]:
-        """Read the list.
+        """Read the source's list of instances.
 
-        A registration whose address another service has taken is not copied. Its id is
-        returned only in ``witnesses``, to help detect a restart.
+        If a registration has lost its address to another service, it is not copied. Its
+        id is returned only in ``witnesses``, to help detect a restart.
         """
         found = await self._read()
         self._listed = len(found)
@@ -124,7 +124,7 @@ class Earlier(SourceAdapter[EarlierDetails]):
         found: dict[str, EarlierRecord] = {}
         to_ask: list[str] = []
         after = ""
-        while True:  # A registry like ours responds in pages.
+        while True:  # A registry like ours sends a long list in several responses.
             path = f"/services?after={quote(after, safe='')}" if after else "/services"
             asker = self._asker if after else self._first_asker
             answer, document = await _get(asker, path)
@@ -160,7 +160,7 @@ class Earlier(SourceAdapter[EarlierDetails]):
         return registered is not None and registered <= listed
 
     async def count_hidden(self) -> int:
-        """Count the instances that the source counts but does not list.
+        """Return how many instances the source knows but leaves out of its list.
 
         The earlier registry may leave unhealthy instances out of its lists.
         """
@@ -272,14 +272,16 @@ def found_in(name: str, instances: list[object], date: str) -> dict[str, Earlier
         if not isinstance(fields, dict):
             raise ValueError(f"an instance of {name} that is not an object")
         if fields.get("datacenter") and is_remote(str(fields.get("service_id"))):
-            continue  # Skip a failover's remote instance at a registry like ours.
+            # Skip a stand-in: a remote instance that a registry like ours lists during
+            # a failover.
+            continue
         fields = {_SPELLINGS.meant(key) or key: v for key, v in fields.items()} | fields
         service_id, host = fields.get("service_id"), fields.get("host")
         if not isinstance(service_id, str) or not isinstance(host, str):
             raise ValueError(f"an instance of {name} without service_id or host")
         if fields.get("elected") and isinstance(tags := fields.get("tags"), list):
-            # Drop the tag: a copy is written only once, so it would keep the tag after
-            # the instance has stopped leading.
+            # Drop the tag ``leader``. A copy is written only once, so it would keep the
+            # tag after the instance has stopped leading.
             fields["tags"] = [tag for tag in tags if tag != LEADER] or None
         details = EarlierDetails(
             {k: fields[k] for k in FIELDS if fields.get(k) is not None},
@@ -323,7 +325,7 @@ def _time(text: str) -> datetime:
 
 
 def without_replaced(found: Collection[EarlierRecord]) -> list[EarlierRecord]:
-    """Leave out registrations whose address another service has taken over.
+    """Leave out each registration that has lost its address to another service.
 
     Such a registration is dead, but stays listed until it expires. Copying it could end
     the new service's registration here, if addresses are exclusive

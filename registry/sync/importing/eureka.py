@@ -2,7 +2,7 @@
 
 A copy is the source's own document of the instance, with a mark in its metadata. The
 time of the copy's last heartbeat shows whether the service itself has begun to renew
-it.
+the copy.
 """
 
 from collections.abc import Iterable
@@ -38,8 +38,8 @@ LEASE_S, RENEWAL_S = 90, 30
 # The suffix of an export's id. With it, an export never replaces the service's own
 # registration at the source.
 EXPORT_SUFFIX = ":registry"
-# Values that mean "no override". An override to UP is not copied as an override, as the
-# instance's status already shows it.
+# The values that mean "the status is not overridden". An override to UP is not copied,
+# because the instance's status is UP already.
 _NO_OVERRIDE = (None, "UNKNOWN", "UP")
 # Our own `/eureka/` shows this lease length for a registration that never expires.
 _ENDLESS_S = 2**31 - 1
@@ -109,7 +109,7 @@ class _Instance(msgspec.Struct, rename="camel"):
 
 @dataclass(frozen=True, slots=True)
 class EurekaDetails:
-    """All that is mirrored of an instance."""
+    """All the data of an instance that is copied."""
 
     # The instance as a client would register it, without the import's marks.
     instance: Document
@@ -142,7 +142,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
     def advice(self, status: int) -> str:
         """Return advice for a refusal.
 
-        The advice has no sample URL, because the login in such a URL would be redacted.
+        The advice shows no example of a URL with a login, because that login would be
+        redacted in the output.
         """
         if status not in DENIED:
             return ""
@@ -159,7 +160,7 @@ class Eureka(ApiAdapter[EurekaDetails]):
     async def _list_source(self) -> InstanceList[EurekaDetails]:
         """List the source, without the dead instances that it still lists.
 
-        In self-preservation, Eureka never removes dead instances.
+        In its self-preservation mode, Eureka never removes dead instances.
         """
         reply = await self.there.listing("/apps/", within_s=LIST_S)
         listing = _listing(reply)
@@ -204,8 +205,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
 
     async def write(self, record: EurekaRecord, copy: EurekaRecord | None) -> int:
         if not self.separates and copy is None and record.key not in self._newest:
-            # This id may be a former id of the newest instance at this address. A copy
-            # with this id would be listed in place of the newest instance.
+            # This id may be a former id of the newest instance at this address. This
+            # registry would then list the copy in place of that newest instance.
             raise Refused(HIDDEN)
         instance, override = _registered(record.details), record.details.override
         await self._register(record.key, _marked(instance, COPY_MARK, self.source.name))
@@ -243,8 +244,8 @@ class Eureka(ApiAdapter[EurekaDetails]):
             return ""
         if found.copy_mark or (is_listed and await self._is_at_source(record)):
             return f"it still has the override {override}, as at the source"
-        # The override came from the source, where it has ended together with the
-        # registration. So remove it here, too.
+        # The override came from the source. There it has ended together with the
+        # registration, so remove it from this registry, too.
         path = f"{HERE}{_path(record.key)}/status"
         await self.here.ask("DELETE", path, also=(NOT_FOUND,))
         return ""
@@ -368,9 +369,10 @@ def _number(port: _Port | int | None) -> int:
 
 
 def _registered(details: EurekaDetails) -> Document:
-    """Return the document to register, with its override.
+    """Return the document to register, including any overridden status.
 
-    An override hides the client's own status, which is then assumed to be UP.
+    Eureka shows an overridden status in place of the client's own status. The client's
+    own status is then assumed to be UP.
     """
     instance, override = details.instance, details.override
     if not override:

@@ -1,7 +1,9 @@
 """`--both-ways`: lists the instances of this registry at the source, too.
 
-Each export has a key that no service's own registration has (``export_key``), and a
-mark with the id of our cluster. Nothing else is written or removed at the source.
+Such an entry at the source is an *export*. Each export has an identifier
+(``export_key``) that differs from that of every service's own registration. It is also
+marked with the id of our cluster. Nothing but exports is written or removed at the
+source.
 """
 
 from dataclasses import dataclass
@@ -58,7 +60,7 @@ class Exports[D]:
         return sum(export.result == REFUSED for export in self._exports.values())
 
     async def update(self, there: InstanceList[D], here: InstanceList[D]) -> None:
-        """Apply this registry's changes at the source, and renew what is due."""
+        """Apply this registry's changes at the source, and renew due exports."""
         if not self._has_looked:  # Adopt the exports that a killed run left behind.
             self._has_looked = True
             for key, record in there.records.items():
@@ -119,7 +121,8 @@ class Exports[D]:
         is_kept = export.result == EXPORTED and export.record.details == record.details
         if is_kept and await self._adapter.renew_export(key, is_listed=is_listed):
             return
-        # Set this first, as the command may be stopped before the response arrives.
+        # Set ``may_be_there`` before sending the request, as the command may be stopped
+        # before the response arrives.
         was_there, export.may_be_there = export.may_be_there, True
         try:
             await self._adapter.export(record, self._mark)

@@ -50,7 +50,7 @@ class Run[D]:
         self._show_warnings = show_warnings
         self._there: InstanceList[D] = InstanceList()
         self._here: InstanceList[D] = InstanceList()
-        # The list of the source that was compared last.
+        # The source's list that was last compared with this registry.
         self._compared = self._there
         self._read_s = self._read_here_s = clock()
         self._next_look_s = 0.0
@@ -78,7 +78,7 @@ class Run[D]:
                     await self._copy_once()
                     hidden = await self._warn_of_hidden()
                 return self.missing + hidden
-            with suppress(asyncio.CancelledError):  # Ctrl-C ends following.
+            with suppress(asyncio.CancelledError):  # Ctrl-C stops following the source.
                 if self._adapter.handles_sigterm:
                     _cancel_at_sigterm()
                 await self._warn_of_hidden()
@@ -96,7 +96,7 @@ class Run[D]:
         self._there, self._read_s = there, self._now_s()
 
     async def copy(self) -> None:
-        """Renew what is due, and apply the source's last list if it is new."""
+        """Renew the copies that are due, and apply the source's last list if new."""
         try:
             await self._mirror.renew()
         except RegistryError:
@@ -112,7 +112,7 @@ class Run[D]:
             await self._exports.update(self._there, self._here)
 
     async def end(self) -> None:
-        """Warn about the remaining copies, and remove exports and leader tags."""
+        """Warn about the copies that stay behind; remove exports and leader tags."""
         self._show_warnings()
         if outlook := self._mirror.outlook():
             self._warn(outlook)
@@ -162,9 +162,9 @@ class Run[D]:
         raise Unavailable(self._adapter.silence)
 
     async def _keep_copying(self) -> None:
-        # This registry is read only after a new list has come from the source. So
-        # measure its silence up to the source's last response, and not up to the
-        # current time.
+        # This registry is read only after a new list has come from the source. So when
+        # measuring how long this registry has been silent, count only up to the
+        # source's last response, and not up to the current time.
         while self._read_s - self._read_here_s < MAX_WAIT_S:
             await asyncio.sleep(TICK_S)
             if not await self._try("this registry", self.copy):

@@ -1,4 +1,4 @@
-"""Explains why an accepted copy is missing here, and what the user can do."""
+"""Explains why a copy that this registry accepted is missing, and what to do."""
 
 from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.state.catalog.rules import rules_of
@@ -12,7 +12,7 @@ _TOO_MANY = "this registry keeps only the newest ids at an address"
 
 
 def can_separate(upgrade: Upgrade) -> bool:
-    """True if the registry can hold all instances at one address."""
+    """True if the registry can hold several instances that share an address."""
     rules = rules_of(upgrade.written)
     return rules.separate_instances and rules.address_sharing
 
@@ -28,7 +28,10 @@ def is_loss(cause: str, *, is_shared: bool) -> bool:
 
 
 def explained(cause: str, *, separates: bool) -> str:
-    """Return the note for a lost copy. ``cause`` is why it ended here, if known."""
+    """Return the note for a lost copy.
+
+    ``cause`` is why the copy ended in this registry, or empty if that is unknown.
+    """
     if kind_of(cause) is CauseKind.DISPLACED:
         remedy = "deregister unused ids at the source" if separates else _UPGRADE
         return f"{_TOO_MANY}: {remedy}"

@@ -72,9 +72,9 @@ class Sightings:
         >>> [sightings.add(ids) for ids in ("", "x", "x", "x")]
         [[], [], [], []]
 
-        A list is read in parts, and the source may restart between them. So a service
-        has left only if it is missing in two lists, and the witness is in the second of
-        these lists.
+        A list is read in parts, and the source may restart between two parts. So a
+        service has left only if it is missing from two lists in a row, and the second
+        of these lists has a witness (see the class).
         """
         self._number += 1
         witness_since = self._number
@@ -112,20 +112,21 @@ class Tracked[D]:
 
     # Only MarkedMirror uses the remaining fields.
     is_listed: bool = True
-    # True if the source has definitely removed the instance. One that is merely missing
-    # from a list is still renewed.
+    # True if the source has definitely removed the instance. If the instance is merely
+    # missing from one of the source's lists, its copy is still renewed.
     has_left: bool = False
     renewed_s: float = 0.0
-    # The record's stamp when the instance was last seen to have moved or ended.
+    # The value of ``record.stamp`` when the import last saw that the instance had moved
+    # to this registry, or had ended.
     stamp: str = ""
-    # A copy from a former run is not removed before this time. The service may have
-    # moved to this registry, and needs time to send a heartbeat or a check result.
+    # A copy from a former run is not removed before this time. Its service may have
+    # moved to this registry, and then needs time to send a heartbeat or a check result.
     spared_until_s: float = 0.0
     # True if the copy exists here, but is not listed because another id has its
     # address.
     is_hidden: bool = False
-    # Set while the copy is lost: the circumstances that must change before it is copied
-    # again. See ``MarkedMirror._circumstances``.
+    # Set while the copy is lost. It holds the circumstances that must change before the
+    # instance is copied again; see ``MarkedMirror._circumstances``.
     lost_under: tuple[bool, str] | None = None
 
 
@@ -158,7 +159,7 @@ class Mirror[D](ABC):
             await for_each(due, self._renew)
 
     async def drop_leader_tags(self) -> None:
-        """Remove the tag ``leader`` from elected copies, before the command ends."""
+        """Remove the tag ``leader`` from copies of elected instances, before exit."""
         return
 
     def outlook(self) -> str:
@@ -183,7 +184,7 @@ class Mirror[D](ABC):
         return tracked.state in self._transitions[trigger].before
 
     def _advance(self, tracked: Tracked[D], trigger: Trigger) -> None:
-        """Change the state without a report."""
+        """Change an instance's state without reporting the change to the user."""
         tracked.state = self._transitions[trigger].after
 
     def _apply(self, tracked: Tracked[D], trigger: Trigger, note: str = "") -> None:
@@ -195,26 +196,29 @@ class Mirror[D](ABC):
             self._events.append(ImportEvent(tracked.record, tracked.state, note))
 
     def _keep_last_events(self) -> None:
-        """Keep only each instance's last event, which may correct an earlier one."""
+        """Keep only each instance's last event: it may correct earlier events."""
         self._events[:] = {one.found.key: one for one in self._events}.values()
 
 
 class MarkedMirror[D](Mirror[D]):
-    """Copies that have a mark, and follow each change at the source.
+    """Keeps copies that are marked in their metadata, and follows the source.
 
         listed there -> COPIED -+- its service registers, or reports, here -> MOVED
                                 +- it is deregistered here                 -> ENDED
                                 +- the source has ended it                 -> LEFT
 
-    In the diagram, "there" is the source, and "here" is this registry. The lists of the
-    two are used only to select the instances to examine. Before each write, the copy is
-    read again. That way, the import never replaces or ends a registration that the
-    service itself has just made. An instance that has moved or ended is copied again
-    only if it is missing here and registers again at the source. So the import does not
-    bring back a copy whose exclusive address a new service has taken.
+    In the diagram, "there" is the source, and "here" is this registry.
 
-    A 200 response does not prove that a copy is there: the next copy may end or hide
-    it. So new copies are read back before they are reported, and a copy that has
+    The instance lists of both registries only select the instances to examine. Before
+    each write, the copy is read again. That way, the import never replaces or ends a
+    registration that the service itself has just made.
+
+    An instance that has moved or ended is copied again only if it is missing here and
+    registers again at the source. So if a new service has taken a copy's exclusive
+    address, the import does not bring that copy back.
+
+    A 200 response does not prove that a copy is there: writing the next copy may end or
+    hide it. So new copies are read back before they are reported, and a copy that has
     vanished gets the state REFUSED.
 
     A copy has an elected leader's tag only while this run is following the source.
@@ -274,7 +278,7 @@ class MarkedMirror[D](Mirror[D]):
             await self._read_back(here)
 
     async def _read_back(self, here: InstanceList[D]) -> None:
-        """Compare the copies that should be here with those that are."""
+        """Compare the copies that should be in this registry with its actual list."""
         hosts = {(one.name, one.host.lower()) for one in here.records.values()}
         missing = []
         for key, tracked in self._tracked.items():
@@ -338,15 +342,15 @@ class MarkedMirror[D](Mirror[D]):
         listed = [*map(_sighted, there.records.values()), *there.witnesses]
         if not self._has_looked:
             # Count the first list twice, so that its instances can serve as witnesses
-            # (see ``Sightings``) at once. That is safe, as a restart while the list was
-            # read would change their stamps.
+            # (see ``Sightings``) at once. That is safe, because if the source restarts
+            # while the list is read, each instance's ``stamp`` changes.
             self._sightings.add(listed)
             self._adopt(e for k, e in here.records.items() if k not in there.records)
         left = set(self._sightings.add(listed))
         records = [one for one in there.records.values() if not one.export_mark]
         self._shared = shared_places(records)
-        # Include this registry's records: a copy must replace neither another copy nor
-        # a service that is registered here.
+        # Include this registry's records, because a copy must not replace another copy,
+        # or a service that is registered here.
         shared = shared_places([*records, *here.records.values()])
         for record in records:
             is_shared = record.place in shared
@@ -365,10 +369,10 @@ class MarkedMirror[D](Mirror[D]):
                 del self._tracked[key]
 
     def _adopt(self, unlisted: Iterable[Registrant[D]]) -> None:
-        """Track a former run's copies whose instances the source no longer lists.
+        """Track the copies from a former run that the source no longer lists.
 
-        Either their services move here, or their leases end. The copies are not removed
-        at once, as the source may just have been restarted.
+        They are not removed at once, as the source may just have been restarted. Each
+        copy stays until its service moves to this registry, or until its lease ends.
         """
         for copy in unlisted:
             if copy.copy_mark and self._adapter.is_from_source(copy):
@@ -397,7 +401,7 @@ class MarkedMirror[D](Mirror[D]):
         return local is None or is_changed or self._may_remove(tracked)
 
     def _follow_released(self, tracked: Tracked[D], *, is_here: bool) -> None:
-        """Follow an instance that has moved or ended, and so has no copy."""
+        """Track an instance that has moved here or ended, and so has no copy."""
         if is_here:
             tracked.stamp = tracked.record.stamp
             if tracked.note == ONLY_THERE:
@@ -423,7 +427,7 @@ class MarkedMirror[D](Mirror[D]):
             self._apply(tracked, Trigger.REJECTED, error.detail)
 
     async def _settle(self, tracked: Tracked[D], local: Registrant[D] | None) -> None:
-        """Bring one copy up to date, or release it if its service has moved.
+        """Update one copy, or hand it over to its service if that has moved here.
 
         ``local`` is the record with the same key or address in this registry's last
         list.
@@ -435,8 +439,9 @@ class MarkedMirror[D](Mirror[D]):
             # its address. So remove the copy.
             if (former := copy or tracked.written) and (copy is None or copy.copy_mark):
                 await self._adapter.remove(former)
-            # If the source also lists the local instance, then the local instance and
-            # the copy's instance are two different instances.
+            # The local instance is the one that this registry lists at the copy's
+            # address. If the source lists it too, it is not the instance that was
+            # copied.
             if local.key in self._tracked:
                 self._let_go(tracked, Trigger.HIDDEN, losses.HIDDEN)
             else:  # The copy's service has registered here under a new id.

@@ -8,10 +8,11 @@ client that has switched over. A copy has no mark in its metadata, and is writte
 once. Fields that this registry refuses are left out and reported. A copy that has ended
 here is not made again.
 
-The import renews a copy's lease until the service's own first heartbeat or passing
-check here. If the earlier registry is unreachable or has forgotten the service, the
-renewals go on for at most ten minutes. A heartbeat revives an ended registration, so no
-heartbeat is sent for a copy whose address another service has taken.
+The import renews a copy's lease until the service sends its first heartbeat to this
+registry, or passes a check here. If the earlier registry is unreachable or has
+forgotten the service, the renewals go on for at most ten minutes. If another service
+has taken a copy's address, the import sends no heartbeat for that copy, because a
+heartbeat would revive it.
 """
 
 from contextlib import suppress
@@ -79,9 +80,10 @@ class EarlierMirror(Mirror[EarlierDetails]):
         warn: Warn,
         clock: Clock,
     ) -> None:
-        """``health_endpoint`` is tried for services without a known endpoint.
+        """``health_endpoint`` is the default for services without a health endpoint.
 
-        ``probes`` sends those requests to the services, so it must not carry our token.
+        ``probes`` sends requests to that endpoint of each service, so it must not carry
+        our token.
         """
         super().__init__(EARLIER_TRANSITIONS, report, clock)
         self._earlier = earlier
@@ -137,7 +139,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
             self._apply(tracked, Trigger.ENDED_HERE, f"ended here: {cause}")
         else:
             # In our own API, all ids of one service at one address form one instance,
-            # whatever the schema. So the schema needs checking only if another service
+            # whatever the schema. So the schema matters only if another service
             # replaced the copy.
             is_replaced = kind_of(cause) is CauseKind.REPLACED
             separates = not is_replaced or await self._separates()
@@ -206,7 +208,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
         return losses.can_separate(await self._read("/upgrade", Upgrade))
 
     async def _renew(self, tracked: Tracked[EarlierDetails]) -> None:
-        """Renew a copy's lease, unless the service now does that, or the copy ended."""
+        """Renew a copy's lease, unless its service renews it now, or it has ended."""
         record, index = tracked.record, 0
         if self._now_s() >= tracked.seen_s + MAX_WAIT_S:
             return
@@ -242,11 +244,12 @@ class EarlierMirror(Mirror[EarlierDetails]):
         return bool(successor)
 
     async def _end(self, left: list[str], listed: int) -> None:
-        """End services that were deregistered at the earlier registry.
+        """End the copies of services that were deregistered at the source.
 
-        Other missing services are not ended. A service that expired there may already
-        have moved here, and a service that is not listed there may only be unhealthy.
-        Their copies stay until their leases here expire.
+        A service can also be missing at the source for other reasons. If it has expired
+        there, it may already have moved to this registry. If it is just not listed
+        there, it may only be unhealthy. In both cases its copy stays until the copy's
+        lease expires.
         """
         gone = [self._tracked.pop((one,)) for one in left if (one,) in self._tracked]
         deregistered = [
@@ -340,8 +343,9 @@ class EarlierMirror(Mirror[EarlierDetails]):
     async def _can_be_checked(self, record: EarlierRecord) -> bool:
         """True if the default health endpoint should be used for this service.
 
-        A healthy service must respond at that endpoint. An unhealthy service always
-        gets the check, because it could not become healthy without one.
+        A healthy service gets the check only if it responds at that endpoint. An
+        unhealthy service always gets the check, because it could not become healthy
+        without one.
         """
         if not record.details.is_healthy or not isinstance(record.port, int):
             return True

@@ -130,7 +130,7 @@ class ApiTransport(HttpTransport):
         headers: dict[str, str],
         within_s: float,
     ) -> SourceResponse:
-        """Like ``exchange``, but with request and response headers, and a raw path."""
+        """Like ``exchange``, but also handles headers. ``path`` is sent unchanged."""
         sent = self._headers_to(url) | headers
         if body is not None:
             sent["Content-Type"] = "application/json"
@@ -163,7 +163,7 @@ class Side:
     transport: ApiTransport
     # The login for the source. This registry's token comes from the transport.
     credentials: Login | ConsulToken = field(default_factory=lambda: Login(""))
-    # How long a request is repeated if no address can answer it.
+    # For how long a request is retried if no address can answer it.
     retries_s: float = 0.0
     is_ours: bool = False
 
@@ -230,7 +230,10 @@ class Side:
         return None
 
     async def linked(self) -> list[str]:
-        """Return the datacenters to which a registry like ours has a link."""
+        """Return the datacenters that this side has a link to.
+
+        The side must be a registry like ours.
+        """
         path, bearer = "/v1/catalog/datacenters", self._bearer()
         reply = await self.ask("GET", path, headers=bearer, also=(NOT_FOUND,))
         if reply.status == NOT_FOUND:
@@ -338,7 +341,7 @@ class ApiAdapter[D](MarkingAdapter[D]):
         if cluster:
             await self._drop_stand_ins(there, self.root)
             # A registry like ours gets a new cluster id when it loses its data. So the
-            # id helps to detect that.
+            # id helps to detect a loss of data.
             there.witnesses.append(cluster)
             for key, record in there.records.items():
                 there.records[key] = replace(record, stamp=f"{cluster} {record.stamp}")

@@ -76,7 +76,7 @@ class Login:
 
 
 class ConsulToken:
-    """The token for Consul. Its file is read for each request, as it may change."""
+    """The token for Consul. The token file may change, so each request rereads it."""
 
     def __init__(self) -> None:
         """Raises UnusableSetting."""
@@ -102,8 +102,8 @@ class ConsulToken:
         try:
             text = self._content() if self._file else os.environ.get(setting, "")
         except OSError as error:
-            # Hide the file's name: the user may have put the token itself into this
-            # variable.
+            # Do not show the file's name: the user may have put the token itself into
+            # the environment variable that should name the file.
             detail = f"{setting} cannot be read: {error.strerror}"
             raise UnusableSetting(detail) from None
         except ValueError as error:

@@ -13,8 +13,8 @@ from registry.sync.importing.adapter import Warn
 MAX_GROUPS = 100
 MAX_SHOWN_CHARS = 1_000
 _HEADER = "X-Registry-Warning"
-# Warnings are grouped by their text without the words that contain a digit. Such words
-# are usually ids, addresses or values.
+# To group warnings, their texts are compared after removing each word that contains a
+# digit. Such words are usually ids, addresses or values.
 _DIGIT = re.compile(r"\d")
 
 
@@ -23,7 +23,7 @@ class _Warned(msgspec.Struct):
 
 
 class TargetWarnings(WarningLog):
-    """Thousands of copies may get the same warning. A run shows each kind once."""
+    """Shows each kind of warning once, as thousands of copies may get the same one."""
 
     def __init__(self, warn: Warn) -> None:
         super().__init__()

@@ -1,15 +1,15 @@
 """The states of an imported instance, and each mirror's transition table. No I/O.
 
-1. An instance begins as NEW. The exception is a copy from a former run whose instance
-   the source no longer lists: it begins as COPIED. LEFT is the last state: the mirror
-   forgets the instance.
+1. An instance begins as NEW. It begins as COPIED instead if a former run has copied it,
+   and the source no longer lists it. LEFT is the last state: the mirror forgets the
+   instance.
 2. A mirror (`mirror.py`) never sets a state directly. It names what has happened (a
    trigger), and its table gives the next state.
 3. A mirror asks its table whether it may copy an instance, or end its copy.
-4. A trigger is a fact, such as a write that has succeeded. So it takes effect even in a
-   state that its row of the table does not list. Raising an error instead would crash
-   the import, and all copies would expire. A test compares the rows with the
-   transitions that the mirrors really make.
+4. A trigger is a fact, such as a write that has succeeded. So it takes effect even if
+   the trigger's row in the table does not list the current state. Raising an error
+   instead would crash the import, and all copies would expire. A test compares the rows
+   with the transitions that the mirrors really make.
 """
 
 from collections.abc import Mapping
@@ -27,7 +27,7 @@ class State(StrEnum):
     KNOWN = "known"
     # The copy was refused, lost or hidden. The command then exits with 1.
     REFUSED = "refused"
-    # The service itself keeps the instance alive here.
+    # The service has moved to this registry, and keeps the instance alive itself.
     MOVED = "moved"
     # The instance has ended here, although the source may still list it.
     ENDED = "ended"
@@ -36,9 +36,10 @@ class State(StrEnum):
 
 
 class Trigger(Enum):
-    """An event for an instance: something that a mirror did, or found out."""
+    """Something that a mirror has done with an instance, or found out about it."""
 
-    # The import has made, replaced or revived the copy, or renewed a refused one.
+    # The import has made, replaced or revived the copy, or has renewed a copy that was
+    # in the state REFUSED.
     WRITTEN = auto()
     # The instance was here already when the import wanted to copy it.
     FOUND_HERE = auto()
@@ -103,7 +104,8 @@ MARKED_TRANSITIONS: Transitions = {
 _ABSENT = (_S.NEW, _S.REFUSED)
 _PRESENT = (_S.COPIED, _S.KNOWN)
 
-# For the earlier registry: a copy is written once, and an ended one stays ended.
+# The transitions for imports from the earlier registry. A copy is written only once,
+# and a copy that has ended is not made again.
 EARLIER_TRANSITIONS: Transitions = {
     Trigger.WRITTEN: ImportTransition(_ABSENT, _S.COPIED),
     Trigger.FOUND_HERE: ImportTransition(_ABSENT, _S.KNOWN),

@@ -25,7 +25,7 @@ from registry.support.parsing.scalars import whole_number
 
 CONNECT_S = 5.0
 ANSWER_S = 40.0
-# The size limit of one page of a list, and of one watch event.
+# The size limit of one response to a list request, and of one watch event.
 MAX_BYTES = 64 * 1024 * 1024
 _TOO_LONG = f"the API server sent more than {MAX_BYTES} bytes at once"
 MAX_RETRY_AFTER_S = 60

@@ -2,8 +2,8 @@
 
 1. It writes only while its lists from Kubernetes and from the registry are current.
 2. Each slice records the id of the registry that it came from. If that registry loses
-   its data, the slice stays unchanged until the service has an instance again, and the
-   other instances have had time to register.
+   its data, the slice stays unchanged for a while: until the service has an instance
+   again, and then until its other instances have had time to register.
 3. A host name that cannot be resolved keeps its former addresses.
 4. Kubernetes deletes the slices of a deleted Service, as the Service owns them.
 """
@@ -133,7 +133,7 @@ class _Export:
 
 
 class Exporter:
-    """Runs a task for each Service, so that one that fails delays no other."""
+    """Runs a task for each Service, so that a failing task delays no other."""
 
     def __init__(
         self,
@@ -194,7 +194,7 @@ class Exporter:
                         group.create_task(instances.follow(target))
                     group.create_task(self._rounds(export, instances))
             except Exception:
-                # A defect here must not stop the copies of pods.
+                # A bug in the export must not stop the sync from copying pods.
                 log.exception("Writing EndpointSlices failed unexpectedly")
                 problem = "writing its slices failed; see the sync's log"
                 self._report_problems(export, [problem])

@@ -17,7 +17,7 @@ class Gaps:
     """
 
     def __init__(self) -> None:
-        # When each gap ends.
+        # When the grace period of each Service ends.
         self.ends_s: dict[Key, float] = {}
 
     def begin(self, key: Key, now_s: float) -> list[float]:
@@ -46,5 +46,5 @@ class Gaps:
         return [self.ends_s[key]]
 
     def expire(self, now_s: float) -> None:
-        """End the gaps whose time is over."""
+        """End the grace periods whose time is over."""
         self.ends_s = {key: at_s for key, at_s in self.ends_s.items() if at_s > now_s}

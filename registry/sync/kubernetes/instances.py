@@ -55,13 +55,13 @@ class OtherInstances:
         self.error = ""
         # The id of the registry's cluster. It changes if the cluster loses its data.
         self.registry = ""
-        # When this cluster first listed an instance of the service.
+        # When the cluster with that id first listed an instance of the service.
         self.known_since_s: float | None = None
 
     async def follow(self, target: TargetRegistry) -> None:
         """Run until cancelled."""
-        # Keep a separate replica list here, so that a refused stream does not make the
-        # sync's other requests avoid that replica.
+        # Keep a separate replica list here. Otherwise, if a replica refused this
+        # stream, the sync's other requests would avoid that replica, too.
         replicas, pause_s = Replicas(target.asker.replicas.urls, random.random), 0.0
         failures, backoff = 0, Backoff(MIN_PAUSE_S, MAX_PAUSE_S, random.random)
         while True:

@@ -32,16 +32,16 @@ REPLACE_S = 2.0
 # A pod that vanishes within this time after failing may be a Job that has finished. By
 # default, the sidecars of a Job get this long to stop.
 EXIT_S = 30.0
-# How long the unhealthy copy of a lost pod stays. When a namespace is deleted,
-# Kubernetes may wait for the pods to end before it deletes the Services. That must not
+# How long the unhealthy copy of a lost pod stays. The wait helps when a namespace is
+# deleted: Kubernetes may end the pods before it deletes the Services, and that must not
 # look like a crash.
 LINGER_S = 60.0
 NOT_READY = "the pod is not ready"
 NEVER_READY = f"{NOT_READY} after {START_S / 60:g} minutes"
 DELETED = "the pod failed, and was then evicted or deleted"
 VANISHED = "the pod failed, and is gone"
-# How many losses of pods are remembered after the pods' copies should have ended. With
-# these, a crash can still be reported if the registry was unreachable at the time.
+# How many lost pods are remembered after their copies should have ended. That lets the
+# sync report a crash later, if the registry was unreachable at the time.
 MAX_LOSSES = 1_000
 
 
@@ -91,9 +91,10 @@ class Lives:
         # Maps each pod that has vanished from the slices to the time at which it is
         # removed from the list.
         self._vanished: dict[Pod, float] = {}
-        # By uid: until when a pod that was never ready counts as starting.
+        # Maps the uid of a pod that was never ready to the time until which it counts
+        # as starting.
         self._starting: dict[str, float] = {}
-        # By uid: since when a pod has failed.
+        # Maps a failed pod's uid to the time of its failure.
         self._failed: dict[str, float] = {}
         # By host: a lost pod's last state, and the time at which its copy is removed.
         self._lingering: dict[str, tuple[Pod, float]] = {}
@@ -206,14 +207,14 @@ class Lives:
             del self.losses[next(iter(self.losses))]
 
     def recall(self, pod: Pod, trouble: str | UnsetType, now_s: float) -> None:
-        """Restore a pod's history from its copy, which predates this process."""
+        """Restore a pod's history from the copy that an earlier process has made."""
         if not pod.is_serving and trouble in ("", NOT_READY, NEVER_READY):
             self._starting.pop(pod.uid, None)
             if trouble != NEVER_READY:
                 self._failed.setdefault(pod.uid, -inf if trouble else now_s)
 
     def recall_gone(self, origin: str, trouble: str | UnsetType) -> None:
-        """Record that a pod was lost, given a copy whose pod no longer exists."""
+        """For a copy whose pod no longer exists: record whether the pod was lost."""
         if trouble == NOT_READY:
             self._lose(origin, VANISHED)
 

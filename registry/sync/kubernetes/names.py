@@ -23,8 +23,8 @@ class Names:
     def __init__(self, sync: str, reserved: Reserved) -> None:
         self._sync = sync
         self._reserved = reserved
-        # Maps each name to the namespace that owns it. This covers the names that are
-        # in use, or are not reserved yet.
+        # Maps each service name to the namespace that owns it. The map has the names
+        # that are in use, and also the names that are not reserved yet.
         self.owners: dict[str, str] = {}
         # The owners that earlier calls of ``decide`` chose. An owner keeps its name
         # even if the registry has no reservation for that name.
@@ -68,7 +68,7 @@ class Names:
         return namespace == (self._former.get(name) or self.owners.get(name))
 
     def moved(self) -> set[str]:
-        """Return the origins of the copies whose name another namespace now owns."""
+        """Return the origins of copies whose name now has another owner."""
         return {
             copy.origin
             for copy in (self._reserved.copies if self._is_moving else ())

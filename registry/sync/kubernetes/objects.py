@@ -50,7 +50,7 @@ def _ours(given: dict[str, str]) -> dict[str, str]:
 
 
 class Port(_Fields):
-    """A port of a Service or of a slice. Matching ports have the same name."""
+    """A port of a Service or of a slice. The two are matched by their ``name``."""
 
     name: str = ""
     port: int | None = None

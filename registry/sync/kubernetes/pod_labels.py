@@ -31,8 +31,8 @@ class Labels(NamedTuple):
     version: str | None = None
     tags: tuple[str, ...] = ()
     weight: int | None = None
-    # The first mistake in the pod's labels, and a warning about the first key that has
-    # no effect.
+    # ``problem`` is the first mistake in the pod's labels. ``warning`` is about the
+    # first label or annotation that has no effect.
     problem: str = ""
     warning: str = ""
 
@@ -59,7 +59,7 @@ UNKNOWN = Labels(version="", warning="its labels are not known")
 
 
 def read(labels: Mapping[str, str], annotations: Mapping[str, str]) -> Labels:
-    """Return what a pod sets. A wrong key is left out."""
+    """Return the fields that a pod sets, skipping invalid labels and annotations."""
     given, doubted = dict[str, str](), set[str]()
     problems, warnings = list[str](), list[str]()
     for key, value in (*labels.items(), *annotations.items()):
@@ -101,9 +101,10 @@ def _shared(labels: Labels) -> Labels:
 
 
 class PodMetadata(msgspec.Struct, rename="camel", gc=False):
-    """A pod's metadata. Labels and annotations are parsed into ``own``, and dropped.
+    """A pod's metadata. Labels and annotations are parsed into ``own``.
 
-    They can be large, and kubectl puts a pod's environment into an annotation.
+    The raw labels and annotations are then dropped. They can be large, and kubectl puts
+    a pod's environment into an annotation.
     """
 
     name: str = ""

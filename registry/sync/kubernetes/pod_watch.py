@@ -33,9 +33,9 @@ class PodWatch:
         }
         self._on_labels = on_labels
         self._pods: dict[Key, PodMetadata] = {}
-        # The namespaces in which ``labels`` was called for an unknown pod. Only in
-        # these namespaces must a new pod trigger ``on_labels``. In the others, no slice
-        # has the new pod yet.
+        # The namespaces in which ``labels`` was called for an unknown pod. A new pod
+        # needs to trigger ``on_labels`` only in these namespaces. In the others, no
+        # slice has the new pod yet.
         self._missed: set[str] = set()
 
     def labels(self, namespace: str, pod: Pod) -> Labels | None:

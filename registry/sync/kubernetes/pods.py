@@ -4,9 +4,10 @@ Services and slices arrive through different watches, so either may be ahead. Th
 ``lives`` decides which pods exist.
 
 1. While a Service has a mistake, its last valid settings apply. If this process has
-   seen no valid settings, only the wrong keys are ignored.
-2. Ready pods keep their existing copies if ignoring the wrong keys leaves the name or
-   port in doubt, or if a slice lacks the port.
+   seen no valid settings, the Service's invalid labels and annotations are ignored, and
+   the others apply.
+2. Ready pods keep their existing copies if the name or port is in doubt without the
+   invalid labels and annotations, or if a slice lacks the port.
 3. With ``--read-pods`` a third watch delivers the pods' labels. A pod that appears
    before its labels waits for them, at most for LABELS_S. After that its copy is
    partial: it has no version, and replaces an existing copy only if the pod's health
@@ -49,7 +50,7 @@ class LabelSource(Protocol):
 
 @dataclass(slots=True)
 class Copies:
-    """What one Service adds to the list."""
+    """The copies that one Service adds to the source's listing."""
 
     wanted: dict[Pod, WantedInstance] = field(default_factory=dict)
     # The origins whose copies stay as they are.
@@ -67,10 +68,10 @@ class Joined:
         """Without ``pods``, all copies have the fields of the Service."""
         self._sync = sync
         self._pods = pods
-        # Maps a pod's uid to the labels that its copy has. They are kept here because a
-        # copy may outlast its pod.
+        # Maps a pod's uid to the labels that its copy has. The labels are kept here
+        # because a copy may outlast its pod.
         self._labels: dict[str, Labels] = {}
-        # By uid: until when a pod waits for its labels.
+        # Maps a pod's uid to the time until which the pod waits for its labels.
         self._waiting: dict[str, float] = {}
         self.service: KubernetesService | None = None
         self.lives = Lives(self._origin)
@@ -99,8 +100,8 @@ class Joined:
         """Store the Service's new state."""
         self.service, self.reading = service, read(service) if service else Reading()
         has_selector = service is not None and bool(service.spec.selector)
-        # Once a Service has a selector, Kubernetes fills it, so our slices must be
-        # deleted.
+        # Once a Service has a selector, Kubernetes writes its slices. So the slices
+        # that we wrote must be deleted.
         is_taken_over = has_selector and self.settings and self.settings.gets_slices
         if is_taken_over or not self.reading.is_broken:
             self._last_valid = self.reading.settings
@@ -256,7 +257,7 @@ class Joined:
 
 
 def _port(service: KubernetesService, settings: ServiceSettings, pod: Pod) -> Port:
-    """Return the port that the settings name: the Service's, or else the slice's."""
+    """Return the port named in the settings, from the Service or else the slice."""
     in_slice = (Port(name, app_protocol=protocol) for name, _, protocol in pod.ports)
     ports = (*service.spec.ports, *in_slice)
     return next(one for one in ports if one.name == settings.port)

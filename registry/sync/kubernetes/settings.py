@@ -17,13 +17,14 @@ from registry.sync.kubernetes.objects import (
 )
 
 _ESSENTIAL = ("sync", "from", "name", "port")
-# The keys that are fields of a registration. A pod may have them, too.
+# The names of the labels and annotations that set fields of a registration. A pod may
+# have them, too.
 FIELDS = ("tags", "version", "weight")
 _KEYS = (*_ESSENTIAL, *FIELDS)
 NAMES = Names(_KEYS, {"enable": "sync", "enabled": "sync", "service-name": "name"})
 _METADATA = "metadata."
-# Maps the short forms of the metadata keys that the registry itself reads to their full
-# forms.
+# The registry itself reads some metadata keys, and these may be written in a short
+# form. This maps each short form to the full form.
 _SHORT = {
     EXPECT: f"{PREFIX}{_METADATA}{EXPECT}",
     **{PREFIX + key: f"{PREFIX}{_METADATA}{key}" for key in (EXPECT, OWNER, RUNBOOK)},
@@ -44,8 +45,8 @@ class ServiceSettings:
     name: str
     # The name of the Service's port. It may be empty if the Service has only one port.
     port: str
-    # True if the Service gets slices from the registry. False if its pods are listed in
-    # the registry.
+    # True if the sync writes the registry's instances into this Service's slices. False
+    # if the sync lists the Service's pods in the registry.
     gets_slices: bool
     # Further fields of the registrations.
     fields: Mapping[str, object]
@@ -142,7 +143,7 @@ def _settings(
 
 
 def field_of(key: str, text: str) -> object:
-    """Return the value of one of FIELDS. Raises ValueError with the broken rule."""
+    """Parse the value of one of FIELDS. A ValueError names the rule that it breaks."""
     if key == "version":
         return _line(text, limits.MAX_LABEL_LENGTH)
     if key == "tags":

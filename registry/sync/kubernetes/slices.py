@@ -85,8 +85,9 @@ def left_over(
 
     Kubernetes keeps the Service's slices and Endpoints, but no longer updates them. It
     also mirrors the Endpoints into further slices, and recreates those if they are
-    deleted. Endpoints alone are reported only if this sync fills the Service
-    (``is_filled``), since otherwise another program may keep them current.
+    deleted. If only the Endpoints object is left, it is reported only if this sync
+    fills the Service (``is_filled``), since otherwise another program may keep them
+    current.
     """
     if service.spec.selector:
         return []
@@ -99,8 +100,8 @@ def left_over(
     objects, about = [], service.metadata
     if MIRRORED in managers.values() and (names or is_filled):
         objects.append(f"endpoints/{about.name}")
-    # If there are too many slices to name, the message names the rest after the user
-    # has deleted the first ones.
+    # There may be too many slices to name in one message. Once the user has deleted the
+    # named ones, the message names the next ones.
     for name in names:
         if sum(map(len, objects)) < MAX_NAMED_CHARS:
             objects.append(f"endpointslice/{name}")
@@ -167,7 +168,8 @@ def _spread(
 ) -> list[tuple[str, list[Backend]]]:
     """Assign the backends to slices.
 
-    An address stays in its current slice, as kube-proxy would drop it during a move.
+    An address stays in its current slice, because kube-proxy would drop the address
+    while it moves to another slice.
     """
     left, members = dict(group), dict[str, list[Backend]]()
     for name in sorted(present):
@@ -187,8 +189,8 @@ def _ports(
 ) -> Iterator[Port]:
     """Yield a slice's ports.
 
-    The port that the settings name gets the instance's registered port number. The
-    other ports get their targetPort.
+    The port that is named in the settings gets the instance's registered port number.
+    The other ports get their targetPort.
     """
     for one in service.spec.ports:
         target = one.target_port if isinstance(one.target_port, int) else 0

@@ -63,8 +63,8 @@ class KubernetesSource(Source):
         self._recalled: dict[Key, list[Copy]] = {}
         self._names = Names(name, self.reserved)
         self._gaps = Gaps()
-        # False in a dry run, which cannot wait for a deleted Service's grace period to
-        # end.
+        # False in a dry run, because a dry run cannot wait for a deleted Service's
+        # grace period to end.
         self._is_following = False
         self._watches = {one: self._watches_of(one) for one in namespaces or (ALL,)}
         self._pods: PodWatch | None = None
@@ -104,7 +104,7 @@ class KubernetesSource(Source):
         self._recalled = _by_service(copies)
 
     def outdates(self, copies: Iterable[Copy]) -> bool:
-        """True if an unreadable namespace has copies, or may have our slices."""
+        """True if an unreadable namespace has copies, or may hold slices we wrote."""
         used = {*self._writable, *(service_in(copy.origin)[0] for copy in copies)}
         return not used.isdisjoint(self._errors())
 
@@ -135,7 +135,7 @@ class KubernetesSource(Source):
         asking: dict[str, dict[str, list[Joined]]] = {}
         for service in services:
             joined = self._joined[key := service.metadata.key]
-            # A Service without valid settings takes no name.
+            # A Service without valid settings does not claim a service name.
             if joined.settings and (name := joined.listed_name):
                 asking.setdefault(name, {}).setdefault(key[0], []).append(joined)
 

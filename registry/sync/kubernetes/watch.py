@@ -1,4 +1,4 @@
-"""Keeps the objects of one kind current: a list, then a watch from its version."""
+"""Keeps the objects of one kind current: lists them, then watches for changes."""
 
 import asyncio
 import random

@@ -68,8 +68,8 @@ class Backlog:
     def sync(self) -> bool:
         """Sync all lines to disk; return False if some are only in memory."""
         self._synced_s = self._now_s()
-        # Check this before the fsync, which may not cover lines that are moved to disk
-        # meanwhile.
+        # Test for lines in memory before the fsync. If they move to disk during the
+        # fsync, it may not cover them.
         is_on_disk = not self._kept
         try:
             self._spool.sync()

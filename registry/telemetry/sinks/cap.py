@@ -1,4 +1,4 @@
-"""The log service for a CAP project, which `registry hana init` prints.
+"""The files of a log service for a CAP project. `registry hana init` prints them.
 
 The tests of the OData sink run this service. Its action ``ingest`` is about ten times
 as fast as single requests.
@@ -33,8 +33,8 @@ service LogService {{
 """
 
 # The model for password logins. It requires no roles, because users with passwords have
-# no roles in projects that were set up before 0.7.0. The scripts of those projects may
-# generate this file again.
+# no roles in projects that were set up before 0.7.0. Those projects' scripts may
+# generate this model again.
 _MODEL_WITHOUT_ROLES = f"""\
 @path: '/odata/v4/logs'
 @requires: 'authenticated-user'

@@ -1,7 +1,7 @@
 """Sends the backlog to the sink in batches, and decides what to send next, and when.
 
-This has neither a thread nor a clock: the caller waits for as long as ``step`` says.
-The response to a batch decides what follows:
+This module starts no thread and never sleeps: the caller waits for as long as ``step``
+says. The response to a batch decides what follows:
 
     accepted      forget the batch; the next one may be larger
     Unavailable   wait, longer each time; then send half of it, as the sink may be slow
@@ -9,11 +9,11 @@ The response to a batch decides what follows:
     Rejected      one entry is at fault: send halves until it is alone
 
 If a single entry is refused, the sink itself may be at fault. So the entries after it
-are tried first. (They are sent again later, which does no harm.) Only if the sink
-accepts another entry, and then refuses the first one again, does that entry go to the
-dead letters. After a server error (HTTP 500), this test must fail several times. So no
-entry is lost just because the table lacks a column, or the database behind the server
-is down.
+are tried first. (They are sent again later, which does no harm.) The refused entry goes
+to the dead letters only if the sink accepts another entry, and then refuses the first
+one again. If the refusal is a server error (HTTP 500), that must happen several times.
+So no entry is lost just because the table lacks a column, or the database behind the
+server is down.
 """
 
 from collections.abc import Callable
@@ -119,7 +119,8 @@ class Delivery:
         # The number of failed sends of single entries since the last success. While
         # this is 0, the entries after a refused entry are not tried.
         self._tried = 0
-        # How often the first entry was refused although others were accepted.
+        # How often the sink has refused the backlog's first entry, although it accepted
+        # other entries.
         self._blamed = 0
         self.sent = self.retries = self.bisections = self.dead = 0
         self.last_success_s = 0.0
@@ -178,7 +179,8 @@ class Delivery:
         self.sent += count
         self._blamed = 0
         self._suspects = max(0, self._suspects - count)
-        # Grow slowly, so that few batches are larger than the sink accepts.
+        # Increase the batch size slowly, so that few batches are larger than the sink
+        # accepts.
         self._max_entries = min(
             MAX_ENTRIES, self._max_entries + self._max_entries // 8 + 1
         )

@@ -77,7 +77,7 @@ def _text(fields: dict[str, object], name: str, column: str = "") -> str | None:
 
 
 def cut(text: str, max_units: int) -> str:
-    """Return the beginning of a text that is at most ``max_units`` long."""
+    """Return as much of a text's beginning as fits into ``max_units``."""
     while (length := units(text)) > max_units:
         text = text[: -max(1, (length - max_units) // 2)]
     return text
@@ -111,7 +111,8 @@ def _within(name: str, value: object, share: int) -> object:
         return value
     text = value if isinstance(value, str) else orjson.dumps(value).decode()
     while text and _json_units(name, text) > share:
-        # The end of a traceback is the important part.
+        # Keep the end of a traceback, which is its important part. Keep the beginning
+        # of any other text.
         half = len(text) * 3 // 4
         text = text[-half:] if name == "exception" and half else text[:half]
     return text

@@ -3,12 +3,12 @@
 hdbcli is SAP's own driver. These rules keep each entry in the table exactly once:
 
 - ``reconnect=False, autocommit=False``: when the driver reconnects by itself, it can
-  report a lost transaction as committed. Its autocommit splits a batch at each
+  report a lost transaction as committed. The driver's autocommit splits a batch at each
   mebibyte.
 - After any error that is not about the data, the connection is closed and the whole
   batch is sent again. The UPSERT overwrites what was stored.
 - A connection has one cursor, and the cursor is never closed before the connection.
-  While a cursor is closed or freed, the driver waits for the server's response and
+  While it closes or frees a cursor, the driver waits for the server's response and
   holds the GIL, so a server that hangs would stop the replica. (The driver releases the
   GIL in all other calls. The tests' emulator runs in the same process, and hangs if
   that changes.)
@@ -64,7 +64,8 @@ class Place(NamedTuple):
     port: int
     table: str
     has_tls: bool
-    # The tenant's name, if it is reached by the system database's port; usually empty.
+    # The name of the tenant database, if it is reached through the port of the system
+    # database. Usually empty.
     database: str = ""
 
 
@@ -131,8 +132,8 @@ _CLOSED = (
     " address is not in its allowlist, or if the instance is stopped. Otherwise,"
     " perhaps only one side uses TLS"
 )
-# Parts of the driver's error messages, each with a plain explanation. The trusted
-# authority is the one in HANA_TLS_CA_FILE.
+# Parts of the driver's error messages, each with a plain explanation. Where an
+# explanation mentions the trusted authority, it means the one in HANA_TLS_CA_FILE.
 _MEANINGS = (
     ("Connection refused", "nothing listens there"),
     ("Cannot resolve host name", "unknown host name"),

@@ -1,10 +1,10 @@
 """Keeps a replica from repeating a login that SAP HANA has refused.
 
-SAP HANA locks an account after a few failed logins (six, by default) for a day, and
-three replicas that try again every half minute reach that count within a minute. So a
-replica tries a login once. After a refusal it waits, also across restarts, until the
-user, the password or the address change, or until `registry hana check` has logged in
-from the replica's machine, for example after the account was unlocked.
+After a few failed logins (six, by default), SAP HANA locks an account for a day. Three
+replicas that try again every half minute reach that count within a minute. So a replica
+tries a login once. After a refusal it waits, also across restarts, until the user, the
+password or the address change, or until `registry hana check` has logged in from the
+replica's machine, for example after the account was unlocked.
 
 An OAuth token server does not lock accounts for a day, and its refusal may be
 temporary. So an OAuth login is also tried again after a long pause.
@@ -46,7 +46,8 @@ class RefusedLogin:
     ) -> None:
         self._path = directory / REFUSED_FILE
         self._wall_s = wall_s
-        # The refused login and its time, if its file could not be written.
+        # The refused login and the time of the refusal, if they could not be saved to
+        # disk.
         self._unsaved: Destination | None = None
         self._unsaved_s = 0.0
 
@@ -86,8 +87,8 @@ class RefusedLogin:
 
 
 def _digest(target: Destination, salt: bytes) -> bytes:
-    # For a password login, ``oauth`` is empty. So the digest is the same as in the
-    # files that older versions wrote.
+    # For a password login, ``oauth`` is empty. So for such a login, the digest is the
+    # same as the one that older versions have saved.
     oauth = target.token_url + target.identity
     login = "\0".join((target.url, target.username, target.password + oauth)).encode()
     return salt + hashlib.scrypt(login, salt=salt, n=_COST, r=8, p=1)

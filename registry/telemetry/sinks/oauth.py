@@ -1,7 +1,8 @@
 """Gets access tokens by OAuth's client credentials grant (RFC 6749, section 4.4).
 
-A token is renewed long before it expires. If that fails, the old token stays in use
-between the attempts, so lines keep arriving while the token server is down.
+A token is renewed long before it expires. If the renewal fails, the old token stays in
+use between the attempts. So log lines are still delivered while the token server is
+down.
 """
 
 import asyncio
@@ -93,7 +94,7 @@ class AccessTokens:
                     ssl=self._tls, resolver=SystemResolver()
                 ),
                 headers={"accept": "application/json"},
-                # No proxy for plain HTTP, because it could read the secret.
+                # Use no proxy for plain HTTP, because the proxy could read the secret.
                 trust_env=urlsplit(url).scheme == "https",
             ) as session,
             # Without redirects: another server must not get the secret.
@@ -104,8 +105,8 @@ class AccessTokens:
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
-        # Also trust the system's authorities: XSUAA has a public certificate, even if
-        # the OData service has a private one.
+        # Also trust the system's authorities: a public authority signs XSUAA's
+        # certificate, even if a private authority signs that of the OData service.
         context = client_tls.verifying()
         if self._target.tls_ca_file:
             context.load_verify_locations(self._target.tls_ca_file)
@@ -131,8 +132,8 @@ class AccessTokens:
             )
         if status >= 500 or status in (408, 429):
             raise Unavailable(f"{self._server}: {said}")
-        # Any other status does not mean that the login is wrong. A router also sends
-        # such a status while the token server is down.
+        # The remaining statuses do not show that the login is wrong. A router also
+        # sends such a status while the token server is down.
         raise Unavailable(
             f"{self._server} gives no token; if it is not XSUAA, the service key needs"
             f" a tokenurl ({said})",

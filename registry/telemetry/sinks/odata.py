@@ -5,8 +5,8 @@
     POST <root>/$batch      otherwise: one PUT per entry, all or none
 
 PUT replaces an existing entry, so sending an entry again is harmless. Creating entries
-by POST would make a repeat look like an error. If a batch failed, its individual
-responses mean nothing: any status of 300 or more says that nothing was stored. Services
+by POST would make a repeat look like an error. If any response within a batch has a
+status of 300 or more, nothing was stored, whatever the other responses say. Services
 differ in the batch format and the HTTP method that they accept, so a refused batch is
 tried again with the other format and method.
 
@@ -17,8 +17,8 @@ fetched.
 The login is a password (Basic), or an OAuth token. If the service refuses a token, the
 request is sent once more with a new one, which may also have new scopes.
 
-aiohttp runs on an event loop in the thread of the sink. It has what this client needs:
-one deadline for a whole request, cookies, proxies, compression.
+aiohttp runs on an event loop in the thread of the sink. aiohttp has what this client
+needs: one deadline for a whole request, cookies, proxies, compression.
 """
 
 import asyncio
@@ -67,7 +67,8 @@ _FOR_OPERATOR = {
     404: "there is no such service: the application must run, and the URL must end in"
     " the entity set, such as /LogEvents",
 }
-# What it means if the service refuses a new access token.
+# For each status, what it means if the service refuses a new access token with that
+# status.
 _TOKEN_REFUSED = {
     401: "the token server accepts the service key, but the service does not trust its"
     " token: use a key of the XSUAA instance that the service is bound to",
@@ -113,7 +114,8 @@ class ODataSink:
         self._session: aiohttp.ClientSession | None = None
         self._model: Model | None = None
         self._csrf_token = ""
-        # The format and the method that the service accepted last are tried first.
+        # The batch format and the HTTP method that the service accepted most recently
+        # are tried first.
         self._formats: tuple[str, ...] = odata_batch.FORMATS
         self._methods: tuple[str, ...] = METHODS
 
@@ -149,7 +151,8 @@ class ODataSink:
         try:
             return self._runner.run(asyncio.wait_for(work, DEADLINE_S))
         except Unavailable, Rejected:
-            # Read the metadata again: the service may come back with other columns.
+            # Have the metadata read again, because the OData service may have other
+            # columns once it works again.
             self._model = None
             raise
         # "from None", because the cause may contain the request with our credentials.
@@ -280,7 +283,7 @@ class ODataSink:
             headers={"odata-version": "4.0", "odata-maxversion": "4.0"},
             # Also accept cookies from an IP address.
             cookie_jar=aiohttp.CookieJar(unsafe=True),
-            # No proxy for plain HTTP, because it could read everything.
+            # Use no proxy for plain HTTP, because the proxy could read everything.
             trust_env=has_tls,
         )
 

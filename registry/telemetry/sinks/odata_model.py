@@ -14,7 +14,8 @@ from registry.telemetry.sinks.entry import FIELDS, LogEntry, cut
 ACTION = "ingest"
 # Fields that the entity set must have.
 NEEDED = ("event_id", "timestamp", "level", "service", "message")
-# The only fields that the entity set's key may consist of, as they never change.
+# The only fields that the entity set's primary key may consist of. These fields never
+# change.
 KEYS = ("event_id", "timestamp")
 
 
@@ -26,7 +27,7 @@ class Model:
     # Maps each field that has a column to the column's width in UTF-16 units, or to 0
     # if it is unlimited.
     columns: Mapping[str, int]
-    # Fields of the key and their types.
+    # The fields of the entity set's primary key, and their types.
     key: Mapping[str, str]
     # The name of the parameter in which the action ``ingest`` takes the entries. Empty
     # if there is no such action.
@@ -111,7 +112,7 @@ def _ingest(root: Element, types: Mapping[str, Element]) -> tuple[str, set[str]]
 
 
 def _all(element: Element, kind: str) -> Iterator[Element]:
-    """Yield the elements of a kind in any namespace, as versions use different ones."""
+    """Yield the elements of a kind in any XML namespace, as those vary by version."""
     return (e for e in element.iter() if _last(e.tag, "}") == kind)
 
 

@@ -2,9 +2,9 @@
 
     writer.put -> queue -> thread log-spool: backlog -> thread log-ship: delivery, sink
 
-``put`` neither waits nor raises. Lines that do not fit into the queue are counted. The
-second thread owns the sink and its connection. The backlog survives the process, and
-the next process sends it.
+``put`` neither waits nor raises. Lines that do not fit into the queue are dropped and
+counted. The second thread owns the sink and its connection. The backlog survives the
+process, and the next process sends it.
 """
 
 import asyncio
@@ -72,7 +72,7 @@ class Shipper:
         """Send what can be sent within ``within_s``. The next start sends the rest."""
         until_s = time.monotonic() + within_s
         if self._backlog is None:
-            self._may_store.set()  # It was never started.
+            self._may_store.set()  # The shipper was never started.
             return
         self.writer.flush(within_s)
         self._stopping.set()
@@ -139,8 +139,8 @@ class Shipper:
             try:
                 pause_s, is_idle = self._delivery.step()
             except Exception as error:
-                # Pause for long, so that a bug neither ends the shipping nor floods the
-                # log.
+                # Log the error and make a long pause, so that a bug neither ends the
+                # shipping nor floods the log.
                 log.exception("Log shipper failed")
                 self._delivery.note_defect(error)
                 pause_s, is_idle = 10 * MAX_PAUSE_S, False

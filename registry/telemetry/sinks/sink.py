@@ -18,8 +18,8 @@ from typing import Protocol
 from registry.telemetry.sinks.entry import LogEntry
 
 MAX_REASON_CHARS = 300
-# Shorter secrets are not redacted: they occur by chance in any text, and the redactions
-# would reveal them.
+# Shorter secrets are not redacted. They occur by chance in any text, and the places of
+# the redactions would reveal what they are.
 MIN_SECRET_CHARS = 4
 
 
@@ -87,7 +87,7 @@ class Destination:
 
 
 class Sink(Protocol):
-    """Writes entries to one target. It belongs to one thread, which it may block.
+    """Writes entries to one target. Only one thread may use it, and calls may block.
 
     The constructor takes a Destination and does no I/O. Each call ends in bounded time,
     and raises only SinkError.

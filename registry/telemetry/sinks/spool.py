@@ -4,8 +4,9 @@
     sent               how far they are delivered: segment, offset, CRC-32
 
 One thread appends and another one reads; both may call all methods. A record survives a
-`kill -9` once ``append`` has returned, and a power cut once ``sync`` has. If the spool
-is full, its oldest segment is removed, and the undelivered records in it are counted.
+`kill -9` once ``append`` has returned. It survives a power cut once ``sync`` has
+returned. If the spool is full, its oldest segment is removed, and the undelivered
+records in it are counted as lost.
 
 A segment of a former process is never appended to, because its end may be torn. If
 ``sent`` is lost, a segment is delivered again, which does no harm.
@@ -64,7 +65,7 @@ class Spool:
         max_bytes: int = MAX_BYTES,
         write: Callable[[int, bytes], None] = write_all,
     ) -> None:
-        """Read the directory. Files are only created for the first record.
+        """Read the directory. No file is created until a record is appended.
 
         ``write`` writes all given bytes to a descriptor, or raises OSError.
         """
@@ -145,7 +146,7 @@ class Spool:
         """Remember that all records up to ``mark`` are delivered."""
         with self._lock:
             if mark <= self._sent:
-                return  # Its segment was removed in the meantime to make room.
+                return  # The mark's segment was removed in the meantime, to make room.
             self._sent = mark
             data = _SENT.pack(*mark, zlib.crc32(_SENT.pack(*mark, 0)))
             # If this fails, some records are delivered again after a restart.
@@ -255,7 +256,7 @@ class Spool:
 def _sizes_in(directory: Path) -> dict[int, int]:
     try:
         names = sorted(name for name in os.listdir(directory) if _NAME.fullmatch(name))
-    except OSError:  # It does not exist yet, or we may not read it.
+    except OSError:  # The directory does not exist yet, or we may not read it.
         return {}
     return {int(name[:12]): (directory / name).stat().st_size for name in names}
 

@@ -106,8 +106,8 @@ class GoneList:
         self.size_bytes = 0
         self.footprint = Footprint()
         self.substitutes = Substitutes()
-        # Maps the id of a TTL check to the registrations that have this check and lost
-        # their address to another service.
+        # Maps the id of a TTL check to the registrations that have this check. It has
+        # only registrations that lost their address to another service.
         self.by_check: dict[str, dict[ServiceId, None]] = {}
 
     def __len__(self) -> int:
@@ -160,9 +160,9 @@ class GoneList:
     def rename(self, service_id: ServiceId, free_id: ServiceId, position: int) -> None:
         """Move a tombstone to ``free_id``, because a new registration takes its id.
 
-        The tombstone is moved, not erased, if the new registration's token has no
-        permission for the tombstone's service. The tombstone becomes the newest, so
-        that the positions stay in order.
+        This is used in place of erasing the tombstone if the new registration's token
+        has no permission for the tombstone's service. The tombstone becomes the newest
+        in the list, so that the list stays sorted by log position.
         """
         gone = self.entries[service_id]
         pairs = gone.registration.annotations

@@ -114,7 +114,7 @@ def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
 
 
 def counts_in_failover(state: Stores, name: str) -> bool:
-    """True if empty lookups of a service are counted although it is failed over.
+    """True if lookups that find no instance are counted during a failover.
 
     That is the case if the service has an outage record that no operator has dismissed.
     """

@@ -30,8 +30,8 @@ from registry.state.catalog.store import Section, Store, free, of_map
 
 # Used in place of a service's name when the client fetches all services.
 EVERYTHING = "*"
-# The ways in which a caller can be identified. OTHERS is one shared entry for all
-# callers of a service that got no entry of their own because a limit was reached.
+# The ways in which a caller can be identified. Once a limit is reached, a service's
+# further callers get no entry of their own. They share the entry OTHERS.
 ITSELF, TOKEN, SERVICE, ADDRESS = "itself", "token", "service", "address"
 OTHERS = "others"
 # ``Dependency.ways`` lists how a caller looks up a service. Since schema 12, an entry
@@ -89,8 +89,8 @@ class Callers(Store):
     def note(self, new: Dependency, position: int) -> None:
         """Merge a replica's report of a dependency into the stored record."""
         # A report without ``ways`` (how the caller looks the service up) adds no
-        # record. A replica sends such a report after a restart, to clear the mark by
-        # which it declared the caller continuously active.
+        # record. A replica sends such a report after a restart, to clear its earlier
+        # mark that the caller makes lookups continuously.
         if (former := self.entries.get(new.key)) is None:
             if new.ways and self.has_room(new.key, is_unknown=new.is_unknown):
                 self.put(replace(new, position=position))
@@ -157,7 +157,7 @@ class Callers(Store):
                 self.drop(oldest.key)
 
     def popitem(self) -> None:
-        """Remove one dependency, for ``free``."""
+        """Remove one dependency, so that ``free`` can empty the store in steps."""
         self.drop(next(iter(self.entries)))
 
     def sections(self) -> Iterator[Section]:

@@ -34,8 +34,9 @@ class Expectation(
 
     instances: int
     is_by_operator: bool = False
-    # The log position of the operator's command, or of the end of the service's last
-    # instance. 0 if the expectation was read from the metadata of present instances.
+    # The log position of the command by which an operator set the expectation, or of
+    # the end of the service's last instance. It is 0 if the expectation was read from
+    # the metadata of current instances.
     position: int = 0
 
     @property

@@ -13,8 +13,8 @@ from registry.state.catalog.stores import Stores
 # address, to tell a restarted program from programs that share the address. It examines
 # at most this many, oldest first.
 SHARERS_LOOKED_AT = 16
-# The causes with which the catalog finally removes a dead instance that it had kept as
-# unhealthy.
+# If an instance ends with one of these causes, it was dead already. The catalog had
+# kept it as unhealthy, and now removes it for good.
 _CLEARED = (CauseKind.UNHEALTHY_TOO_LONG, CauseKind.REPLACED)
 
 
@@ -77,9 +77,10 @@ def follow_outage(
 
 
 def is_settled(state: Stores, service: StoredService) -> bool:
-    """True if draining or relisting an instance changes no outage or failure record.
+    """True if a drain or a relisting would not affect outage or failure records.
 
-    The result is valid only while the service lists another instance.
+    The result is valid only while the service lists some instance other than the
+    drained or relisted one.
     """
     name, setbacks = service.name, state.setbacks
     if MARK in name or not state.rules.service_states:
@@ -95,7 +96,7 @@ def is_settled(state: Stores, service: StoredService) -> bool:
 
 
 def was_restarted(state: Stores, ended: Lease, cause: str) -> bool:
-    """True if a program was killed and registered again before its lease expired.
+    """True if a program was killed, and then registered again within its lease.
 
     A registration that never sent a heartbeat does not count, as its client may just
     register again and again.

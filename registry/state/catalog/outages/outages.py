@@ -106,7 +106,7 @@ class Outages(Store):
         return tuple(sorted([*plain, *self._by_lower.get(lower, ())]))
 
     def put(self, name: ServiceName, outage: Outage) -> None:
-        """Store a record as the newest of its state."""
+        """Store a record, as the newest of the records that have the same state."""
         if (former := self._all.get(name)) is not None:
             del self._by_state[former.state][name]
         if outage.state is not ServiceState.DOWN:
@@ -119,7 +119,7 @@ class Outages(Store):
             self.drop(next(iter(records)))
 
     def has(self, name: ServiceName) -> bool:
-        """True if there is a record of any state."""
+        """True if the service has a record, whether idle, down or dismissed."""
         return name in self._all
 
     def drop(self, name: ServiceName) -> None:
@@ -205,7 +205,7 @@ class Outages(Store):
             self.contacts[name] = contact
 
     def oldest(self) -> int:
-        """Return the oldest ``renewed_at`` of the services that are down, or 0."""
+        """Return the lowest ``renewed_at`` among the current outages; 0 if none."""
         return next(iter(self.down.values())).renewed_at if self.down else 0
 
     def lapse_before(self, position: int, count: int) -> None:

@@ -7,8 +7,8 @@ if other instances have taken the dead instance's place.
 To decide that, each failure opens a *shortfall*, which records how many healthy
 instances the service needs to be as large as before. The shortfall closes when the
 service has that many, and a later scale-down does not reopen it. Once the shortfall is
-closed, the service's state ignores the dead instances, and only those. An instance is
-dead if its lease has expired and its port does not respond.
+closed, the dead instances no longer affect the service's state, but all other instances
+still do. An instance is dead if its lease has expired and its port does not respond.
 """
 
 from collections.abc import Iterator
@@ -34,14 +34,16 @@ class Shortfall(
     # The time of the earliest failure whose instance has not been replaced yet. None if
     # all failed instances have been replaced.
     open_ms: int | None
-    # When ``needed`` was last computed, or when the service reached that number.
+    # When ``needed`` was last computed, or when the service reached that number of
+    # healthy instances.
     at_ms: int
 
 
 class Replacements(Store):
     """Tracks whether each service has replaced its failed instances (``Shortfall``).
 
-    Invariant: only a service with an instance that is not healthy has a record.
+    Invariant: a service has a record only if at least one of its instances is not
+    healthy.
     """
 
     def __init__(self, setbacks: Setbacks) -> None:
@@ -118,7 +120,8 @@ class Replacements(Store):
                 one.status is not Status.UNHEALTHY for one in service.shown.values()
             )
         # A pod's replacement often registers before the checks notice that the old pod
-        # has died. Do not count such replacements in the former size.
+        # has died. Do not count such replacements towards the service's size before the
+        # failure.
         after_ms, early = self._setbacks.successors(service, line, before, failed_ms)
         needed = size - early + self._lost(service)
         # An instance that has already replaced an earlier failure must not count as a

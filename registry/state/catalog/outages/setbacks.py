@@ -3,7 +3,7 @@
     losses     instances that ended without deregistering, until others replace them
     failures   the addresses of the service's latest failures, in order
     flaps      how often each address has failed (since schema 13)
-    crashes    a crash loop: lost instances that each started after the last one failed
+    crashes    a crash loop: each lost instance started after the previous one failed
     relapses   a series of outages, each soon after the last
     looks      lookups that found no instance, until there are enough for an outage
 
@@ -39,17 +39,17 @@ from registry.support.names.addresses import host_port
 # "Shortly" means within the last fifth (1 / LAST_PART) of the failed instance's life,
 # and at most SUCCESSOR_WITHIN_MS before the failure.
 SUCCESSOR_WITHIN_MS, LAST_PART = Retention.TEN_MINUTES * 1_000, 5
-# Instances that start within this time of each other count as started together. So
-# neither counts as the replacement or the restart of the other, even if one fails at
-# once.
+# Instances that start within this time of each other count as started together. Of two
+# such instances, neither counts as the replacement or the restart of the other, even if
+# one fails at once.
 SIBLINGS_WITHIN_MS = 2_000
 MAX_ADDRESSES = 16
 # A service counts as crashing after this many events in quick succession: outages,
 # crashes, or failures at one address.
 CRASHES = 3
 # After this many lookups that find no instance, the catalog assumes that callers need
-# the service, and marks it as down. A person who only checks on the service makes fewer
-# lookups.
+# the service, and marks it as down. A person who just looks at the service's state
+# makes fewer lookups than this.
 LOOKS_OF_A_MISS = 4
 # Used to tell status transitions from other history entries, such as those of breakers.
 _STATUSES = frozenset(status.value for status in Status)
@@ -93,7 +93,7 @@ class Losses(_Stored, frozen=True, gc=False):
 
 
 class Failures(_Stored, frozen=True, gc=False):
-    """A service's latest instance failures. ``cause`` is that of the newest."""
+    """A service's latest instance failures, with the ``cause`` of the newest one."""
 
     # The address of each failure, oldest first.
     addresses: tuple[str, ...]
@@ -346,8 +346,8 @@ class Setbacks(Store):
     def _up_ms(self, failed: Instance, *, is_lost: bool) -> int | None:
         """Return when a failed instance had become healthy.
 
-        Returns None if it was not healthy before the failure, as when it is just slow
-        to start.
+        Returns None if it was not healthy before the failure, for example because it is
+        just slow to start.
         """
         r = failed.registration
         if is_lost or failed.status is Status.HEALTHY:
@@ -385,8 +385,9 @@ class Setbacks(Store):
     ) -> None:
         """Count a lost instance as a crash, if it began after the last crash."""
         former = self.crashes.get(name)
-        # Skip an instance whose start time is unknown, because it registered again at
-        # the moment of its failure. Also skip one that started before the last crash.
+        # Skip an instance that registered again at the moment of its failure, because
+        # its start time is then unknown. Also skip an instance that started before the
+        # last crash.
         if from_ms >= failed_ms or (former and from_ms <= former.failed_ms):
             return
         failed_ms = max(failed_ms, from_ms + SIBLINGS_WITHIN_MS)

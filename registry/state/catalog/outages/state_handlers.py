@@ -28,8 +28,9 @@ def expect(state: State, position: int, command: Expect) -> Outcome:
     if is_remote(name):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     present = declared[name].instances if name in declared else None
-    # ``command.was`` is the number that the command expects to replace. The new number
-    # is accepted too, so that the retry of an applied command succeeds.
+    # ``command.was`` is the number of instances that the command expects to replace.
+    # The stored number may also equal the new number already, so that retrying an
+    # applied command succeeds.
     if command.was is not UNSET and present not in (command.was, command.instances):
         return Outcome(Code.EXPECTATION_CHANGED)
     may_have_been_empty = state.may_be_empty(name)

@@ -33,8 +33,8 @@ class Policies(Store):
         self.entries: dict[ServiceName, PolicyRecord] = {}
         self.get = getter(self.entries)
         self.history = PolicyHistory(limits.past_policy_bytes)
-        # Looks up, by service name, the canary release that the policy's traffic split
-        # belongs to.
+        # Takes a service's name, and returns the canary release that the traffic split
+        # in the service's policy belongs to.
         self.release = getter(self.history.releases)
         # For each service, the default route in the file that `registry apply` last
         # accepted. The services are ordered by the time of that apply, earliest first.

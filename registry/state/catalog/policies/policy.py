@@ -33,17 +33,18 @@ class Balancing(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # The name of the balancing algorithm. If empty, the registry's settings decide.
     policy: str = ""
     zone: ZoneUse = ZoneUse.PREFER
-    # A zone keeps the fraction min(1, spill_factor * healthy fraction of its instances)
-    # of its calls. Envoy calls this the overprovisioning factor.
+    # Decides how many of a zone's calls stay in that zone. The fraction that stays is
+    # min(1, spill_factor * the healthy fraction of the zone's instances). Envoy calls
+    # this the overprovisioning factor.
     spill_factor: float = 1.4
     # How long a new or returning instance needs to reach its full share. 0 turns slow
     # start off.
     slow_start_ms: int = 0
     # The share of its full traffic with which an instance begins its slow start.
     slow_start_min_pct: int = 10
-    # The panic threshold. If this percentage of the healthy instances, or less, remains
-    # after ejections, picks also use the ejected instances. With 0, that happens only
-    # if all are ejected.
+    # The panic threshold. If ejections leave only this percentage of the healthy
+    # instances, or less, picks also use the ejected instances. With 0, that happens
+    # only if all are ejected.
     panic_pct: int = 0
 
 
@@ -79,7 +80,8 @@ class BreakerSettings(msgspec.Struct, frozen=True, gc=False, omit_defaults=True)
     # None means ENFORCE, unless the registry's settings disable breakers.
     mode: BreakerMode | None = None
     window: Window = Window()
-    # The failure and slow rates are ignored while the window has fewer calls than this.
+    # The rates of failed calls and of slow calls are ignored while the window has fewer
+    # calls than this.
     min_calls: int = 20
     failure_rate_pct: int = 50
     slow_ms: int = 2_000
@@ -142,7 +144,7 @@ class Share(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 
 
 class Route(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
-    """Which instances a call may use. The first route that matches a call decides.
+    """Which instances a call may use. Each call takes the first route that matches.
 
     A route has either ``subset`` or ``split``. Without ``match``, it matches every
     call.
@@ -177,8 +179,8 @@ class Policy(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     failover: tuple[ServiceName, ...] = ()
     # How long each attempt may wait for the response headers. 0 means no limit.
     timeout_ms: int = 0
-    # The ``OptIn`` parts that callers must follow even if the policy has the default
-    # values for them. Sorted.
+    # The parts of the policy (see ``OptIn``) that callers must follow even if those
+    # parts have their default values. Sorted.
     explicit: tuple[str, ...] = ()
     # How long a call, such as a long poll, may wait before it counts as hung. Only the
     # replicas use this field, not the callers.
@@ -205,7 +207,7 @@ def asks_for(policy: Policy, part: OptIn) -> bool:
 
 
 def newer_fields(policy: Policy) -> dict[str, int]:
-    """Map each newer feature that a policy uses to the schema that it needs."""
+    """Map each used feature that needs a newer schema to that schema's number."""
     by_schema: dict[int, dict[str, object]] = {
         SchemaOf.newer_policy_fields: {
             "timeout_ms": policy.timeout_ms,

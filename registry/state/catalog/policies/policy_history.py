@@ -44,8 +44,8 @@ class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # True if the shares of the other versions were set by hand. They then keep their
     # proportions to each other when the canary's share changes.
     keeps_proportions: bool = False
-    # Set after a promotion: the versions that received calls before the promotion. ""
-    # stands for the share of the split that names no version.
+    # Set after a promotion: the versions that received calls before the promotion. If
+    # one of the split's shares named no version, an empty string stands for that share.
     former: tuple[str, ...] = ()
     # Set while the release runs: how many instances of the old versions were listed
     # when the release began.
@@ -106,8 +106,8 @@ class PolicyHistory:
     1. A service's last change holds its current policy, and ``releases`` holds the
        release of that change. The last change is kept as long as the policy exists.
     2. All other changes are called *past*. The past changes of all services together
-       take at most ``max_bytes``. Beyond that, the past changes of the service that has
-       been unchanged for the longest time are dropped.
+       take at most ``max_bytes``. Beyond that, the service that has been unchanged for
+       the longest time loses its past changes.
     3. All maps but ``releases`` are in the order of the services' last changes.
     """
 
@@ -132,9 +132,9 @@ class PolicyHistory:
         last, route = kept[-1], default_route(change.policy)
         if change.release is None and route and route == default_route(last.policy):
             change = replace(change, release=last.release)
-        # Merge a repeated policy, or consecutive automatic changes, into one entry.
-        # Otherwise a pipeline or a roll-out would evict people's changes from the
-        # history.
+        # Merge two changes into one entry if they set the same policy, or if both are
+        # automatic. Otherwise a pipeline or a roll-out would push people's changes out
+        # of the history.
         if (change.policy, change.release) == (last.policy, last.release):
             change = replace(last, position=change.position, policy=change.policy)
             kept = kept[:-1]
@@ -149,7 +149,7 @@ class PolicyHistory:
             self.drop_oldest()
 
     def drop_oldest(self) -> None:
-        """Drop the past changes of the service with the oldest last change."""
+        """Drop the past changes of the service that has been unchanged the longest."""
         self._drop_past(next(iter(self.past_bytes)))
 
     def put(self, name: ServiceName, changes: tuple[PolicyChange, ...]) -> None:
@@ -171,7 +171,10 @@ class PolicyHistory:
         return next(iter(self.removed.values()), 0)
 
     def forget_before(self, position: int, count: int) -> None:
-        """Drop up to ``count`` histories of policies removed before ``position``."""
+        """Drop up to ``count`` histories of removed policies.
+
+        Only policies that were removed before ``position`` are affected.
+        """
         while count and 0 < self.oldest() < position:
             self._drop_past(next(iter(self.removed)))
             count -= 1

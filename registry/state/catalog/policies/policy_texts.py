@@ -1,7 +1,8 @@
 """Describes policies, and the differences between two policies, in short texts.
 
-The history stores these texts in its causes, so they must never change (invariant I1).
-``routing/policies/wording`` turns them into sentences for display.
+The history stores these texts as the causes of its entries, so the texts must never
+change (invariant I1). ``routing/policies/wording`` turns them into sentences for
+display.
 """
 
 from collections.abc import Iterator
@@ -82,7 +83,7 @@ def changed_routes(
 
 
 def is_reordered(before: Policy, after: Policy) -> bool:
-    """True if the routes that both policies have are in a different order."""
+    """True if the two policies have their common routes in a different order."""
     old, new = routes_of(before), routes_of(after)
     return [one for one in old if one in new] != [one for one in new if one in old]
 
@@ -101,7 +102,7 @@ def calls_text(route: Route) -> str:
 
 
 def target_text(route: Route) -> str:
-    """Say where a route sends its calls, without the shares of 0 %."""
+    """Say where a route sends its calls, leaving out any share of 0 %."""
     used = [share for share in route.split if share.pct]
     if len(used) < 2:
         return f"to {subset_text(used[0].subset if used else route.subset or Subset())}"

@@ -33,16 +33,16 @@ from registry.state.catalog.policies.subsets import is_in, labels_for, subsets_o
 from registry.state.catalog.records import instance_key, is_forced_open
 from registry.state.catalog.store import Store, free
 
-# The size limit of the cache that maps an instance's labels (such as its version and
-# tags) to the routes that match it.
+# The size limit of a cache. That cache maps an instance's labels (such as its version
+# and tags) to the routes that match the instance.
 MAX_CACHED = 1_000
 # The names of two roles. A role is a way in which calls reach an instance: through its
 # service, one of its tags, or a route. These names are shown to people.
 SERVICE, DEFAULT_ROUTE = "the service", "the default route"
 
-# The sort key that orders usable instances, best first: whether the instance's version
-# is rolled back, whether it is ejected, whether it is not the elected leader, and its
-# key.
+# The sort key that orders usable instances, best first. Its parts are: whether the
+# instance's version is rolled back, whether the instance is ejected, whether it is not
+# the elected leader, and its ``InstanceKey``.
 Rank = tuple[bool, bool, bool, InstanceKey]
 
 
@@ -78,8 +78,8 @@ class Unlisting:
         self._places: dict[InstanceKey, tuple[Rank, tuple[str, ...]]] = {}
         self._changed: set[str] = set()
         # For each role (the service, a tag or a route), the one rolled-back instance
-        # that stays listed for it, or None. A role without an entry keeps all its
-        # instances listed.
+        # that stays listed for it, or None. If a role has no entry here, all its
+        # instances stay listed.
         self._spared: dict[str, InstanceKey | None] = {}
         # Maps each instance that is currently hidden from lookups to its version.
         self.hidden: dict[InstanceKey, str] = {}
@@ -127,8 +127,8 @@ class Unlisting:
     def settle(self, due: dict[InstanceKey, None]) -> list[InstanceKey]:
         """Decide again which rolled-back instances stay listed.
 
-        Only the roles (service, tags, routes) whose instances have changed are
-        examined, and the instances in ``due``. Returns the instances to hide or to list
+        This examines only the instances in ``due``, and the roles (service, tags,
+        routes) whose instances have changed. Returns the instances to hide or to list
         again.
         """
         # A dict, unlike a set, keeps the members' order, which makes the later sort
@@ -193,8 +193,9 @@ class Unlistings(Store):
 
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Unlisting] = {}
-        # Maps each service that the current command changed to the instances that were
-        # hidden under its previous policy. ``settle`` re-evaluates them.
+        # Has an entry for each service that the current command has changed. The entry
+        # holds the instances that were hidden under the service's previous policy.
+        # ``settle`` re-evaluates them.
         self.due: dict[ServiceName, dict[InstanceKey, None]] = {}
         self.concerns_while = self.entries
 

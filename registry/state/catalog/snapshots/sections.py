@@ -132,7 +132,7 @@ def _spanning(state: State) -> Iterator[Section]:
         load=partial(_load_election, state),
     )
     # This section also holds the maintenances of tombstones. After loading,
-    # ``connect_sections`` moves those back to the tombstones.
+    # ``connect_sections`` moves each of those maintenances back to its tombstone.
     yield Section(
         "maintenances",
         tuple[ServiceId, Drain],

@@ -8,9 +8,9 @@ primary state. Derived state, such as the readers' views, the list of names and 
 counters, is rebuilt on restore. Equal states give equal bytes.
 
 During an upgrade, a member that runs the old version must be able to install a snapshot
-from a member that runs the new version. Since schema 12, a snapshot is therefore
-marked with the cluster's agreed schema. Before that, it is marked with the lowest
-schema that can hold its content.
+from a member that runs the new version. Since schema 12, a snapshot is therefore marked
+with the cluster's agreed schema. Before schema 12, it is marked with the lowest schema
+that can hold its content.
 """
 
 from collections import Counter
@@ -78,8 +78,8 @@ class CountingHeader(Header, frozen=True):
     counts: dict[str, int] | None = None
 
 
-# The sections whose items every header counts. Maps a section's tag to the header field
-# with its count.
+# The sections for which every kind of header has an item count. Maps each section's tag
+# to the header field that holds the count.
 _ALWAYS_COUNTED = {
     "services": "services",
     "leases": "registrations",
@@ -95,7 +95,10 @@ _ALWAYS_COUNTED = {
 
 
 class _Pairs:
-    """A copy of a map's items. A list of tuples would take four times the memory."""
+    """A clone of a map's items, in one flat list.
+
+    A list of tuples would take four times the memory.
+    """
 
     def __init__(self, items: ItemsView[Any, Any]) -> None:
         self._flat = list(chain.from_iterable(items))
@@ -117,7 +120,7 @@ _encoder = msgspec.msgpack.Encoder()
 def write(state: State) -> Iterator[bytes]:
     """Copy the state now, and return an iterator that encodes the chunks.
 
-    The copies hold immutable values, so another thread may use the iterator.
+    The copied maps hold immutable values, so another thread may use the iterator.
     """
     copies = [(section, _copy(section)) for section in sections_of(state)]
     counts = {section.tag: len(items) for section, items in copies if items}
@@ -153,7 +156,7 @@ def _schema_beside_items(state: State) -> int:
 
 def _chunks(header: Header, counts: dict[str, int], copies: _Copies) -> Iterator[bytes]:
     # The schema is computed here, because that requires looking at every registration.
-    # In ``write``, it would block the event loop for too long.
+    # Doing it in ``write`` would block the event loop for too long.
     needed = {section.schema for section, items in copies if items}
     for section, items in copies:
         needed.update(map(section.schema_of, items) if section.schema_of else ())
@@ -249,8 +252,8 @@ class Reader:
         if header is None:
             raise ValueError("a snapshot is empty")
         if header.counts is not None:
-            # Compare with the items read, not with the state, because loading one
-            # section may fill another.
+            # Compare the header's counts with the items that were read, and not with
+            # the state, because loading one section may fill another.
             for tag in header.counts | self._taken:
                 _demand_count(tag, header.counts.get(tag, 0), self._taken[tag])
         for section in self._sections.values():

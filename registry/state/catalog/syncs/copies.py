@@ -87,12 +87,12 @@ class Copies(Store):
     def returning(
         self, ended: Lease, when: When, cause: str
     ) -> Iterator[tuple[Lease, bool]]:
-        """Stop hiding the copies that were hidden only because of the ``ended`` lease.
+        """Stop hiding the copies that only the registration of ``ended`` was hiding.
 
         Yields each copy that the caller must show, and whether its checks begin as
-        passing. A copy is dropped instead if its sync cannot confirm that it is alive
-        (``vouches``). Call this before removing the ended registration's instance, so
-        that the address is never without an instance.
+        passing. A copy is dropped instead if its sync cannot confirm that the instance
+        is alive (``vouches``). Call this before removing the ended registration's
+        instance, so that the address is never without an instance.
         """
         left, waiting = ended.registration, self._syncs.waiting
         if left.copy is not None:

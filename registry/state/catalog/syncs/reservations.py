@@ -1,8 +1,8 @@
 """The service names that syncs have reserved for parts of their sources (schema 12).
 
 The owner of a name is a part of the sync's source, such as a Kubernetes namespace. The
-catalog only stores the owner. The sync enforces it, by not registering instances from
-any other part under that name.
+catalog only stores the owner. The sync enforces the reservation: under that name, it
+registers no instances from any other part.
 
 1. A sync can reserve a name, but only an operator can change or end a reservation.
 2. A reservation outlives the copies, the lease and the record of its sync.
@@ -80,13 +80,13 @@ class Reservations(Store):
     ) -> Iterator[tuple[str, ServiceName]]:
         """Yield the reservations to evict for a client's ``count`` new names, in order.
 
-        The reservations are taken from the client that has the most. If that would
-        leave it with fewer than ``client`` has, they are taken from ``client`` itself.
+        The reservations are taken from the client that has the most. But if that client
+        would end up with fewer than ``client``, they are taken from ``client`` itself.
 
         Names without copies come first. Names with copies follow, but only if they
-        belong to another client. Within each of these two groups, the names of syncs
-        that no longer have a record come first, and then those of the syncs with the
-        most names.
+        belong to a client other than ``client``. Within each of these two groups, the
+        names of syncs that no longer have a record come first, and then those of the
+        syncs with the most names.
         """
         totals = {c: sum(map(len, share.values())) for c, share in self._shares.items()}
         most, loser = max(((n, c) for c, n in totals.items()), default=(0, client))

@@ -44,8 +44,9 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
     if is_remote(command.name):
         state.failovers.relink(command.name, records[command.name])
         if former is not None and bool(former.report.client) != bool(report.client):
-            # Token authentication was turned on or off. That blocks or unblocks names
-            # for the remote instances that are listed during a failover.
+            # Token authentication was turned on or off. That can change whether
+            # stand-ins (the remote instances that are listed during a failover) are
+            # blocked from a name.
             state.claims.changed.update(map(str.lower, state.failovers.entries))
     return Outcome(Code.OK, term)
 
@@ -114,7 +115,7 @@ def _end_some(state: State, ids: Iterable[ServiceId], when: When, cause: str) ->
 
 
 def _end(state: State, service_id: ServiceId, when: When, cause: str) -> bool:
-    """End a copy. Return False if it was hidden, so that readers see no change."""
+    """End a copy. Return False if it was hidden, since readers then see no change."""
     if service_id in state.copies.waiting:
         state.copies.drop_waiting(service_id, when.position)
         return False
@@ -126,7 +127,8 @@ def fits_its_sync(command: Register) -> bool:
     """True if a copy's service name and id belong to the same datacenter as its sync.
 
     A copy from another datacenter must also set ``is_separate``, and must have no
-    check, TTL, machine or ``exclusive`` flag, since this cluster would act on those.
+    check, TTL, machine or ``exclusive`` flag, since this cluster would act on such
+    fields.
     """
     there = command.datacenter
     if not there:

@@ -1,20 +1,20 @@
 """Syncs, and the copies that they keep of pods, containers and files (since schema 10).
 
-A copy is a registration that has the field ``copy``, and is an instance of its own. It
-has no lease of its own. Instead, the sync's record has one lease, which each report of
-the sync renews. When that lease expires, all copies of the sync end.
+A copy is a registration that has the field ``copy``. Each copy is a separate instance,
+but has no lease of its own. Instead, the sync's record has one lease, which each report
+of the sync renews. When that lease expires, all copies of the sync end.
 
 1. The sync of each copy has a record. A sync can change and end only its own copies.
-2. A service shows no copy at an address where it has another registration. Before
-   schema 12, such a copy is refused, or is ended by the command that adds the other
-   registration.
+2. If a service has another registration at a copy's address, the copy is not shown.
+   Before schema 12, such a copy is refused, or is ended by the command that adds the
+   other registration.
 3. Only one process, the ``holder``, may write for a sync. Its commands carry a fencing
    token, which consists of the term in which it holds the sync and the number of its
    request. A command is refused if it comes from a former holder, or arrives after a
    later request has taken effect.
 4. Since schema 12, a report names the services that the sync's token may no longer
-   register. The copies of those services are no longer renewed, and end when the lease
-   from their last renewal expires.
+   register. The copies of those services are no longer renewed. They end one lease
+   length after their last renewal.
 5. Since schema 12, a copy *waits* (is hidden) while another registration of its service
    has its address or its id. The copy keeps its id and its claims on names, and still
    counts towards the catalog's limits. Its sync can change and end it like any other
@@ -77,7 +77,7 @@ class SyncRecord(
         return self.report.is_stopping and not self.report.ttl_seconds
 
     def is_held_by(self, report: SyncReport) -> bool:
-        """True if a report is from the current holder: same process name and token.
+        """True if a report has the current holder's process name and client token.
 
         The process name alone is not enough, because it is not a secret.
         """
@@ -97,10 +97,10 @@ class SyncRecord(
 
         ``alive_ms`` is when the ended registration was last known to be alive. The sync
         may have died on the same machine, and its copy would then list a dead instance.
-        To rule that out, a sync that runs continuously must have read its source and
-        sent a report. That report must be recent, and well after ``alive_ms``. If a
-        wrong clock makes this test fail, the copy is only delayed until the sync's next
-        report.
+        To rule that out, a continuously running sync must have read its source and
+        reported to the registry. It must have sent that report recently, and well after
+        ``alive_ms``. If a wrong clock makes this test fail, the copy is only delayed
+        until the sync's next report.
         """
         report = self.report
         if not self.term or any(service in one.services for one in report.unrenewed):
@@ -176,7 +176,7 @@ class CopyIndex:
 
 
 class Syncs(CopyIndex, Store):
-    """All syncs, and an index of their copies that are not hidden (waiting)."""
+    """All syncs, and an index of their shown copies (those that are not waiting)."""
 
     def __init__(self) -> None:
         super().__init__()

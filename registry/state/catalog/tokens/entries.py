@@ -71,9 +71,9 @@ class TokenEntry(
 
     @property
     def identity(self) -> str:
-        """The entry's unique key, which does not depend on its permissions.
+        """A unique identifier of the entry, which does not depend on its permissions.
 
-        For a token with a secret, the key contains the secret's SHA-256 digest.
+        For a token with a secret, it contains the secret's SHA-256 digest.
         """
         if self.sha256:
             return BY_SECRET + self.sha256

@@ -23,10 +23,10 @@ def expiring(
     """Yield the entries of one token name that are in use and near their expiry.
 
     An entry is near its expiry during its notice period, which is the last third of the
-    token's lifetime, up to ``MAX_NOTICE_MS``. For a rotated secret, it is the last
-    third of the time between the rotation and the expiry. An entry is also yielded for
-    the same length of time after its expiry: its clients are then refused, so their
-    attempts are not recorded as uses.
+    token's lifetime, up to ``MAX_NOTICE_MS``. For a rotated secret, the notice period
+    is the last third of the time between the rotation and the expiry. After its expiry,
+    an entry is still yielded for the length of one more notice period. Its clients may
+    still be trying to use it, but refused attempts are not recorded as uses.
     """
     uses_ms = [used_ms.get(one.entry.id, 0) for one in tokens]
     for place, token in enumerate(tokens):
@@ -41,8 +41,8 @@ def expiring(
         if abs(ends_ms - now_ms) >= notice_ms:
             continue
         last_ms = uses_ms[place]
-        # Clients have switched to a newer secret if the old one is idle and the newer
-        # one has been used since.
+        # Clients count as having switched to a newer secret if the old secret is idle,
+        # and the newer one has been used since the old one's last use.
         is_quiet = min(now_ms, ends_ms) - last_ms > min(QUIET_MS, notice_ms)
         newer = (n for n in range(place + 1, len(tokens)) if tokens[n].entry.sha256)
         is_superseded = any(uses_ms[n] >= last_ms for n in newer)

@@ -18,7 +18,8 @@ from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free, of_map
 from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
 
-# The following constants are the keys of ``marks``, the token store's flags.
+# The following constants name the entries of ``marks``, which holds the token store's
+# flags.
 #
 # A secret that the cluster has generated has a recognizable prefix. A lagging replica
 # that sees an unknown secret with this prefix knows that it should catch up before
@@ -161,7 +162,7 @@ class StoredTokens(Store):
         return Outcome(Code.OK)
 
     def begin_cluster_at(self, position: int, saved_ms: int) -> None:
-        """Mark the tokens for review, as a restore brings back removed tokens."""
+        """Mark the tokens for review, because a restore can bring back removed ones."""
         self.marks.pop(COUNTED_SINCE_MS, None)
         had_tokens = self.marks.pop(LEFT_OUT, 0) or self.holders or self.removed
         # If an earlier restore has not been reviewed yet, keep that restore's backup
