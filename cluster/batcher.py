@@ -3,8 +3,8 @@
 One batch is in flight at a time. It has a number, and it is proposed again, whole,
 until its outcome is known or no caller waits for it any more. The ledger (see `ledger`)
 applies each batch number only once, so a leader election delays the callers but does
-not fail them. The callers get the result of whichever attempt is applied first, even if
-that attempt had timed out.
+not fail them. The callers get the result of the first attempt that is applied, even if
+the batcher had stopped waiting for that attempt.
 
 A log entry costs every replica the same, however many commands it contains. So after a
 large batch, the batcher pauses briefly, and lets the clients that it has just answered
@@ -37,13 +37,14 @@ from cluster.state_machine import LEFT_OUT, POSITIONS_PER_INDEX, Applied, Withdr
 # takes at most about 4 ms, with 16,384 callers.
 SWEEP_S = 0.05
 # After a large batch, the batcher pauses briefly, so that the callers that it has just
-# answered can add their next commands to the next batch. A batch counts as large if it
-# and the commands queued behind it total this size, which is about two registrations or
-# a dozen heartbeats.
+# answered can add their next commands to the next batch. A batch counts as large if its
+# size plus that of the queued commands reaches this limit. The limit is about two
+# registrations or a dozen heartbeats.
 LARGE_BATCH_BYTES = 512
-# The pause after a large batch ends early once the queue has refilled to this fraction
-# of the former load. Example: a batch of 800 bytes finishes while 200 bytes are queued.
-# The pause then ends as soon as 900 bytes are queued.
+# The pause after a large batch ends early once the queue reaches this fraction of the
+# former load. That load is the size of the batch plus the bytes that were queued when
+# it finished. Example: a batch of 800 bytes finishes while 200 bytes are queued. The
+# pause then ends as soon as 900 bytes are queued.
 ENOUGH_SHARE = 0.9
 # Longest pause after a large batch, as a share of the time that the batch took.
 PAUSE_SHARE = 0.25
@@ -117,9 +118,9 @@ class Waiter(msgspec.Struct):
         self.future.set_result(Applied(position, outcomes))
 
     def expire(self, now_s: float, error: ClusterError) -> bool:
-        """Fail the caller with ``error`` if it still waits and its deadline has passed.
+        """If the caller still waits and its deadline has passed, give it ``error``.
 
-        Returns True if this call has failed the caller.
+        Returns True if the caller got the error.
         """
         if self.future.done() or now_s < self.deadline_s:
             return False
@@ -284,8 +285,8 @@ class Batcher:
         self._loop = asyncio.get_running_loop()
         self._waiting = CommandQueue(limits)
         self._flight: BatchInFlight | None = None
-        # Maps the number of each unanswered attempt of the batch in flight to the
-        # function that stops waiting for its answer.
+        # The unanswered attempts to propose the batch in flight. Maps each attempt's
+        # number to a function that stops waiting for the attempt's answer.
         self._unanswered: dict[int, Callable[[], None]] = {}
         self._number = 0
         self._timer: asyncio.TimerHandle | None = None
@@ -361,7 +362,7 @@ class Batcher:
     def _check_large(self, commands: Sequence[bytes], size_bytes: int) -> None:
         """Raise TooLarge if the commands together exceed their size limit.
 
-        The higher limit applies only to a single command that ``may_be_large`` allows.
+        A single command gets a higher limit if ``may_be_large`` is true for it.
         """
         max_bytes = self._limits.command_bytes
         if len(commands) == 1 and self._may_be_large(commands[0], self._schema()):

@@ -43,8 +43,8 @@ class Timing:
     def multiplied(self, factor: float) -> Timing:
         """Return a copy with the timeouts for peers multiplied by ``factor``.
 
-        The heartbeat interval stays the same, as do the times that clients and peers
-        rely on. So the replicas of a cluster may use different factors.
+        The heartbeat interval stays the same, and so do the times that clients and
+        peers rely on. So the replicas of a cluster may use different factors.
         """
         return replace(
             self,
@@ -79,20 +79,21 @@ class Limits:
     segment_bytes: int = 16 * MIB
     # No snapshot is made before this much log was written since the last one.
     snapshot_log_min_bytes: int = 8 * MIB
-    # A snapshot is made when this much log was written since the last snapshot, or
-    # earlier if that log is SNAPSHOT_RATIO times the size of the last snapshot.
+    # A snapshot is made once this many bytes of log were written since the last
+    # snapshot. It is made earlier if those bytes reach SNAPSHOT_RATIO times the size of
+    # the last snapshot.
     snapshot_log_max_bytes: int = 64 * MIB
-    # The limits on old entries that are kept although a snapshot covers them. With
-    # these entries, a follower that is a little behind needs no snapshot. Both limits
-    # apply.
+    # Some old entries are kept although a snapshot covers them, so that a follower that
+    # is a little behind needs no snapshot. These are the limits on their number and on
+    # their size. Both limits apply.
     trailing_entries: int = 1_000
     trailing_bytes: int = 16 * MIB
     # A leader keeps more log for a follower that needs it: CATCH_UP_RATIO times the
     # last snapshot's size, up to this limit. A follower that needs more gets a
     # snapshot.
     catch_up_max_bytes: int = 256 * MIB
-    # With less free disk, writes are refused with DiskLow and leadership is handed
-    # over.
+    # With less free disk space than this, writes are refused with DiskLow, and a leader
+    # hands over its leadership.
     disk_low_bytes: int = 64 * MIB
     # Disk space that is reserved so that a snapshot, which shortens the log, can still
     # be written when the disk is full.
@@ -127,9 +128,9 @@ class ClusterConfig:
     # large command.
     may_be_large: Callable[[bytes, int], bool] = none_is_large
     # Once the members have agreed on this schema, the cluster may have more than five
-    # members (FORMER_MAX_MEMBERS), which older versions do not support.
+    # members. Older versions support only five (FORMER_MAX_MEMBERS).
     max_members_schema: int = 1
-    # ``host:port`` of the members as the settings give them, by node id.
+    # The ``host:port`` of each member according to the settings, by node id.
     peer_addresses: Mapping[str, str] = field(default_factory=dict)
     # True if this replica requires tokens from its clients. It then serves only read
     # replicas that also require tokens.

@@ -37,7 +37,7 @@ class Overloaded(Refused):
 
 
 class DiskLow(Refused):
-    """Too little disk is free to take writes."""
+    """Writes are refused, because too little disk space is free."""
 
 
 class Stopping(Refused):
@@ -69,7 +69,7 @@ class NoSuchMember(ChangeRefused):
 
 
 class AskAnother(ChangeRefused):
-    """This replica could not see the outcome of the change; ask another member."""
+    """This replica cannot see whether the change succeeds; ask another member."""
 
 
 class OutcomeUnknown(ClusterError):

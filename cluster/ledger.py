@@ -23,7 +23,7 @@ from cluster.state_machine import (
     UnknownCommand,
 )
 
-# The newest format of the ledger's part of a snapshot that this version understands.
+# The newest format that this version understands for the ledger's part of a snapshot.
 FORMAT = 1
 REMEMBERED_BATCHES = 16
 # To detect duplicates, the ledger remembers the batches from this many process runs
@@ -43,7 +43,7 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The content of one log entry: commands that one replica proposed together.
 
     ``schema`` is the schema that was agreed when the batch was proposed, and
-    ``raise_to`` a newer schema to agree on, or 0.
+    ``raise_to`` is a newer schema to agree on, or 0.
     """
 
     schema: int
@@ -67,7 +67,7 @@ class BatchResult(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class _Header(msgspec.Struct, frozen=True, array_like=True):
-    """The ledger's own state, which a snapshot stores before the state machine's."""
+    """The ledger's own state. In a snapshot it precedes the state machine's state."""
 
     format: int
     min_schema: int
@@ -114,8 +114,8 @@ class Ledger:
         self.schema = schema
         # Counts the duplicate batches that were skipped, for the metrics.
         self.duplicates = 0
-        # Counts the commands at which the state machine raised an exception, for the
-        # metrics.
+        # For the metrics: the number of commands that made the state machine raise an
+        # exception.
         self.refusals = 0
         self.checks: OrderedDict[int, int] = OrderedDict()
         self._machine = machine
@@ -189,9 +189,9 @@ class Ledger:
     def _remember(session: _Session, number: int, result: BatchResult) -> None:
         is_late = bool(session) and number < next(reversed(session))
         session[number] = result
-        # A batch that its proposer gave up on may still reach the log, after batches
-        # with higher numbers. Keep the batches sorted by number, so that the lowest
-        # number is forgotten first.
+        # A proposer may give up on a batch, and that batch may still reach the log
+        # later than batches with higher numbers. Keep the batches sorted by number, so
+        # that the lowest number is forgotten first.
         if is_late:
             for later in [n for n in session if n > number]:
                 session.move_to_end(later)

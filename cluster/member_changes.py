@@ -83,7 +83,7 @@ class MemberChanges:
             )
 
     async def remove(self, node_id: str, *, deadline_s: float) -> Members:
-        """Remove ``node_id``; return the remaining members. Raises as ``add`` does."""
+        """Remove ``node_id``; return the remaining members. For errors, see ``add``."""
         if node_id == self._me:
             raise AskAnother(f"{node_id} cannot remove itself: ask another member")
         asked = False
@@ -171,7 +171,7 @@ class MemberChanges:
             await asyncio.sleep(self._pause_s)
 
     async def _ask(self, wanted: Members) -> Denial | None:
-        """Propose a list once; return the leader's reason if the leader refuses it."""
+        """Propose a member list once; if the leader refuses, return its reason."""
         core = self._node.core
         answered: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 

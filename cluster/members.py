@@ -18,7 +18,7 @@ import msgspec
 # The largest cluster that is allowed. More members would only slow down each write.
 MAX_MEMBERS = 7
 # Older versions refuse to start in a cluster with more members than this. So this limit
-# applies instead of MAX_MEMBERS as long as a replica may still be downgraded: see
+# replaces MAX_MEMBERS while a replica may still be downgraded: see
 # ``ClusterConfig.max_members_schema``.
 FORMER_MAX_MEMBERS = 5
 # The identity that all read replicas share. On its connections to members, a read
@@ -27,12 +27,12 @@ READER_ID = "read-replica.service-registry"
 
 
 def is_reader(peer: str) -> bool:
-    """True if the peer of a link is a read replica. No member's id has a slash."""
+    """True if ``peer`` is the id of a read replica. No member's id has a slash."""
     return peer.startswith(READER_ID + "/")
 
 
 def certified_as(peer: str) -> str:
-    """Return the name that the certificate of a link's peer must have."""
+    """Return the name that the certificate of ``peer`` must have."""
     return READER_ID if is_reader(peer) else peer
 
 
@@ -60,13 +60,15 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         """True if ``me`` has heard from enough members to learn of every past election.
 
         Replica ``me`` started with an empty or outdated disk, so it may have forgotten
-        its votes. ``some`` are the members that it has heard from since. These members
-        are enough if every majority includes at least one of them. Then each leader
-        that ``me`` may have helped to elect is known to a member in ``some``.
+        its votes. ``some`` are the members that it has heard from since its start.
+        These members are enough if every majority includes at least one of them. Then
+        each leader that ``me`` may have helped to elect is known to a member in
+        ``some``.
 
-        A change of the member list may be in some logs already. So the same must hold
-        for every member list that can follow this one. The exception is a list in which
-        ``me`` is the only voter, since no other member could know of its votes.
+        Some logs may already contain the next member list. So ``some`` must also
+        overlap every majority of each list that can follow this one. The exception is a
+        list in which ``me`` is the only voter, since no other member could know of its
+        votes.
         """
         next_ones = [one for one in self.with_other_voters() if one.voters != (me,)]
         return all(one.every_majority_has_one_of(some) for one in (self, *next_ones))

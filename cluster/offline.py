@@ -36,15 +36,17 @@ from cluster.storage.snapshot_file import (
 from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
 
-# A restored log starts at an index derived from the wall clock, at this rate. No real
-# log grows so fast, so that index is higher than every index used before.
+# A restored log starts at an index that is derived from the wall clock: this many
+# indexes per millisecond. No real log grows so fast, so that start index is higher than
+# every index used before.
 INDEXES_PER_MS = 10
 # The clock may be so far behind that the index derived from it is not higher than the
 # restored state's index. The log then skips ahead by this many indexes instead. We
 # assume that the former cluster has appended fewer entries than this since the state
 # was saved.
 LEAP = 1_000_000_000
-# The first index of a restored log is always above this, even if the clock says 1970.
+# The first index of a restored log is always above this, even if the machine's clock is
+# wrong and shows the year 1970.
 RESTORED_BEYOND = 10**12
 
 
@@ -69,7 +71,7 @@ def first_index_at(now_ms: int, *, after: int) -> int:
 
 
 def is_empty(files: Files) -> bool:
-    """True if the directory contains no replica's state. Raises as ``read``."""
+    """True if the directory holds no replica's state. Raises the errors of ``read``."""
     if RESTORING in files.names():
         return True
     if SnapshotStore(files).newest() is not None:

@@ -149,14 +149,15 @@ class LinkEvents(Protocol):
     def on_frame(self, peer: str, frame: bytes) -> None:
         """Handle a frame from ``peer``.
 
-        Raises ValueError if the frame is invalid; the link is then closed.
+        Raises ValueError if the frame is invalid; the connection is then closed.
         """
 
 
 class Links(Protocol):
-    """Sends messages (frames) to peers, over one outgoing connection (link) each.
+    """Sends messages (frames) to peers, over one outgoing connection per peer.
 
-    Frames arrive in order. When a link breaks, the frames in transit may be lost.
+    The code calls such a connection a link. Frames arrive in order. When a connection
+    breaks, the frames in transit may be lost.
     """
 
     async def start(self, events: LinkEvents) -> None:
@@ -168,8 +169,8 @@ class Links(Protocol):
     def send(self, peer: str, frame: bytes) -> bool:
         """Queue a frame of at most 2 MiB for ``peer``.
 
-        Returns False if there is no link, or if the link's buffer is full. A full
-        buffer also closes the link: the peer is too slow, and catches up later.
+        Returns False if there is no connection, or if its send buffer is full. A full
+        buffer also closes the connection: the peer is too slow, and catches up later.
         """
 
     def drop(self, peer: str) -> None:
@@ -196,10 +197,10 @@ class Links(Protocol):
         """Return the peers that are no longer at the address in our settings."""
 
     def forget(self, peer: str) -> None:
-        """End the links with ``peer``, and stop dialling it; it may still dial us."""
+        """Disconnect ``peer``, and stop dialling it; it may still dial us."""
 
     async def close(self) -> None:
-        """End all links and release the port."""
+        """Close all connections, and release the port."""
 
 
 # Logs an event: a constant text, and its fields.

@@ -59,8 +59,8 @@ from cluster.waiters import IndexWaiters
 
 HAND_OVER_S = 2.0
 DRAIN_S = 4.0
-# Timeout for closing links and workers. A stop also waits up to HAND_OVER_S and
-# DRAIN_S, so it takes at most 9 s on a working disk.
+# Timeout for closing the connections and the worker threads. A stop also waits up to
+# HAND_OVER_S and DRAIN_S, so it takes at most 9 s on a working disk.
 CLOSE_S = 3.0
 # On a slow disk, the timeout for closing is extended by the duration of this many
 # syncs, so that the last writes can finish.
@@ -104,7 +104,7 @@ class Replica:
         self.leadership.add(name, duty)
 
     async def start(self) -> None:
-        """Recover from the disk, open the links, and begin to take part in Raft.
+        """Recover from the disk, connect to the peers, and begin to take part in Raft.
 
         Raises StartRefused, or a subclass, if the disk or the settings do not allow a
         start.
@@ -325,11 +325,11 @@ class Replica:
         return index
 
     async def catch_up(self, *, deadline_s: float) -> int | None:
-        """Wait until all acknowledged writes are applied here; return that index.
+        """Wait until all acknowledged writes are applied here.
 
-        This uses Raft's ReadIndex. Unlike ``read_barrier``, it never writes to the log:
-        it returns None if ReadIndex is not possible, or does not finish by the
-        deadline.
+        Returns a log index that covers those writes. This uses Raft's ReadIndex. Unlike
+        ``read_barrier``, it never writes to the log: it returns None if ReadIndex is
+        not possible, or does not finish by the deadline.
         """
         if (asking := self._running().read_index.begin()) is not None:
             with suppress(TimeoutError):
@@ -381,9 +381,9 @@ class Replica:
     async def _hear_from_all(self, node: RaftNode, deadline_s: float) -> None:
         """Wait for a frame from each connected member. Raises SchemaNotAgreed.
 
-        A link stays open for seconds after its peer was partitioned. Such a member
-        would miss the agreement, and keep serving requests by the former schema's
-        rules.
+        A connection stays open for seconds after the member was partitioned. A
+        partitioned member would miss the agreement on the new schema, and keep serving
+        requests by the former schema's rules.
         """
         loop = asyncio.get_running_loop()
         began_s = loop.time()
@@ -454,10 +454,10 @@ class Replica:
     def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
         """Return the present state as the content of a file, piece by piece.
 
-        `offline` reads such files. They contain the wall time ``at_ms``. The state is
-        copied now, by shallow copies. The bulk worker thread then encodes the copy only
-        as fast as the caller reads the pieces, so the file is never in memory as a
-        whole, nor on our disk.
+        `offline` reads such files. The file records the wall time ``at_ms``. This call
+        makes a shallow copy of the state. The bulk worker thread then encodes that copy
+        only as fast as the caller reads the pieces. So the whole file is never in
+        memory, and never on our disk.
 
         Raises NoLeader before the disk was read. The iterator raises RuntimeError if
         the replica stops.
@@ -514,7 +514,10 @@ class Replica:
         batcher.resume()
 
     async def stop(self) -> None:
-        """Transfer the leadership, finish pending commands, close links and workers."""
+        """Transfer the leadership, finish pending commands, and close everything.
+
+        That includes the connections and the worker threads.
+        """
         if not self._stopping:
             await self.hand_over()
         node, batcher, feed = self._node, self._batcher, self._feed

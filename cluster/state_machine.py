@@ -13,9 +13,9 @@ import msgspec
 # index * 256 + the command's offset in the entry.
 POSITIONS_PER_INDEX = 256
 
-# A function that returns the offsets of those commands in a group that the caller no
-# longer wants to propose. Those commands get the outcome LEFT_OUT. The function must
-# not raise.
+# A function that says which commands of a group the caller no longer wants to propose.
+# It returns their offsets in the group. Those commands get the outcome LEFT_OUT. The
+# function must not raise.
 Withdrawn = Callable[[], Collection[int]]
 LEFT_OUT = b""
 
@@ -66,14 +66,17 @@ class StateMachine(Protocol):
     def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
         """Replace the state by the state in ``chunks``, in small steps.
 
-        Yield after each millisecond of work. Readers see the former state until the
-        last step. If memory is short, that last step may take long. Raises ValueError
-        for an invalid chunk, which stops the replica.
+        Yield after each millisecond of work. Reads see the former state until the last
+        step. If memory is short, that last step may take long. Raises ValueError for an
+        invalid chunk, which stops the replica.
         """
 
 
 class UnknownCommand(Exception):
-    """This version does not know the command. The replica must stop, never skip it."""
+    """This version does not know the command, so the replica must stop.
+
+    The command must never be skipped.
+    """
 
 
 class Applied[Outcome](msgspec.Struct, frozen=True, gc=False):

@@ -88,7 +88,8 @@ class TroubleCode(StrEnum):
     # code is followed by a second code with the reason: see REFUSALS in
     # `cluster.raft.hello`.
     HELLO_REFUSED = "hello_refused"
-    # The keys differ, or only one side has a key or a certificate.
+    # The two sides have different Raft keys, or only one side has a Raft key or a
+    # certificate.
     NOT_AUTHENTICATED = "not_authenticated"
     THEIR_CERTIFICATE = "their_certificate_refused"
     OUR_CERTIFICATE = "our_certificate_refused"
@@ -192,8 +193,8 @@ class ClusterView:
     # ``Timing.near_s``, at any time since its start.
     caught_up: bool
     # Seconds since the last message from a leader (0.0 on the leader); None if there
-    # was no such message. While a disk problem blocks our log, this is instead the time
-    # since our log last had all committed entries.
+    # was no such message. While a disk problem prevents writes to our log, this is
+    # instead the time since our log last had all committed entries.
     contact_age_s: float | None
     stopping: bool
     # What this replica waits for before it can serve, as text ("the leader's log");

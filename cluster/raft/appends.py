@@ -1,10 +1,10 @@
 """Sends log entries to the followers, with flow control.
 
 At most WINDOW_BYTES of entries may be unacknowledged per follower. PySyncObj instead
-sends all entries that a follower lacks in one tick. If they overflow the link's buffer,
-the link is closed and everything is sent again, so a follower that is far behind never
-catches up. Here each ack makes room for more entries. Empty appends (heartbeats) are
-not limited.
+sends all entries that a follower lacks in one tick. If they overflow the send buffer,
+the connection is closed and everything is sent again, so a follower that is far behind
+never catches up. Here each ack makes room for more entries. Empty appends (heartbeats)
+are not limited.
 """
 
 from collections import deque
@@ -57,8 +57,8 @@ class Appends:
         if next_index <= journal.first_index:
             self._offer_snapshot(peer)
             # Until the peer has the snapshot, it gets only empty appends, which refer
-            # to the end of our log. Its ack to one of them says which entry it needs
-            # next, and sets the next index back to that entry.
+            # to the end of our log. The peer's ack to such an append says which entry
+            # the peer needs next, and we then set its next index back to that entry.
             next_index = journal.last_index + 1
         elif not self._is_receiving(peer):
             while next_index <= journal.handed_index and self._has_room(peer):
@@ -117,8 +117,8 @@ class Appends:
     def forget(self, peer: str) -> None:
         """Stop counting the unanswered appends to ``peer``.
 
-        Call this when the link or the peer's next index has changed, as no answer will
-        come then.
+        Call this when the connection or the peer's next index has changed, because no
+        answer will come then.
         """
         self._unanswered.pop(peer, None)
         self._unanswered_bytes.pop(peer, None)

@@ -5,10 +5,10 @@
 2. An entry of the leader's own term must be committed first. Until then, this log may
    lack a change that a former leader appended, and a later leader may still commit that
    change (Ongaro's correction of 2015 to single-server changes).
-3. A majority of the new voters must be answering. Otherwise the cluster could commit
-   nothing after the change.
+3. In the new member list, a majority of the voters must be answering. Otherwise the
+   cluster could commit nothing after the change.
 4. The leader does not remove itself, since it would then have to count majorities
-   without its own copy of the log.
+   without counting its own log.
 """
 
 from collections.abc import Callable

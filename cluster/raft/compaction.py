@@ -30,14 +30,15 @@ from cluster.storage.snapshot_file import SnapshotMeta
 # large as that snapshot (Redis has the same rule for its append-only file). So the log
 # in memory, and the time to replay it, stay in proportion to the state. With a ratio of
 # 1, snapshots write at most as many bytes to disk as the log does, unless the state
-# exceeds ``snapshot_log_max_bytes``. Snapshots then take only a tenth of the CPU time
-# that the log takes, since encoding a snapshot is cheaper than applying entries.
+# exceeds ``snapshot_log_max_bytes``. With that ratio, snapshots also take only a tenth
+# of the CPU time that the log takes, since encoding a snapshot is cheaper than applying
+# entries.
 SNAPSHOT_RATIO = 1
 # For slow followers, a leader keeps up to this many intervals of old log. An interval
 # is the amount of log written between two snapshots. A follower that gets a snapshot
-# also needs all later entries: the snapshot may be one interval old when its transfer
-# begins, and the transfer takes at most one more interval if the network is faster than
-# the writes. The other two intervals are a margin for installing the snapshot, and for
+# also needs all later entries. The snapshot may be one interval old when its transfer
+# begins. If the network is faster than the writes, the transfer takes at most one more
+# interval. The other two intervals are a margin for installing the snapshot, and for
 # pauses.
 CATCH_UP_RATIO = 4
 # Pause after a failed snapshot.
@@ -53,7 +54,10 @@ def log_kept_bytes(newest: SnapshotMeta | None, limits: Limits) -> int:
 
 
 def catch_up_bytes(newest: SnapshotMeta, limits: Limits) -> int:
-    """Return how much log before the newest snapshot a leader keeps for followers."""
+    """Return how many bytes of log a leader keeps for slow followers.
+
+    This limits the entries that precede the newest snapshot.
+    """
     interval_bytes = max(limits.snapshot_log_min_bytes, newest.size_bytes)
     return min(limits.catch_up_max_bytes, CATCH_UP_RATIO * interval_bytes)
 
@@ -96,8 +100,7 @@ class Compaction:
         self._room = room
         self._identity = identity
         self._installed = installed
-        # The total bytes of log that had been written when the newest snapshot was
-        # made.
+        # How many bytes had been written to the log when the newest snapshot was made.
         self._log_bytes = 0
         self._needed = needed
         # Pairs of (a snapshot's index, bytes of log written until then). There is a
@@ -218,7 +221,8 @@ class Compaction:
 
         A follower is ignored if it needs more than ``catch_up_bytes`` of old log, or if
         our disk is nearly full. ``usual`` is the index from which the log is kept
-        anyway. It is returned if none of the remaining followers needs older entries.
+        anyway. It is returned unless a follower that is not ignored needs older
+        entries.
         """
         max_bytes = 0 if self._room.is_low else catch_up_bytes(newest, self._limits)
         for index, peer in sorted(self._needed()):

@@ -192,9 +192,9 @@ class RaftCore(LibraryCore):
         """The last index that this replica and its followers may apply.
 
         On a leader, this is at most the last index on its own disk. The library's
-        ``commit_index`` can be higher, because the library counts the leader's copy of
-        an entry before it is synced. That happens if the leader is the only voter, or
-        was until a moment ago.
+        ``commit_index`` can be higher, because the library treats an entry as stored on
+        the leader before the leader has synced it. That matters if the leader is the
+        only voter, or was the only voter until a moment ago.
         """
         commit = self.commit_index
         return min(commit, self._journal.durable_index) if self.is_leader else commit
@@ -296,7 +296,7 @@ class RaftCore(LibraryCore):
         return silent_s if self.quorum.voters and silent_s > self._doubt_s else 0.0
 
     def show_doubt(self) -> None:
-        """Make sure that our log has an uncommitted entry while no majority answers.
+        """While no majority answers, make sure that our log has an uncommitted entry.
 
         The followers may still receive this leader's heartbeats, so they would not
         notice that writes are stalled. When they see an entry that stays uncommitted,

@@ -23,19 +23,19 @@ from cluster.raft.wire import NewerTerm, PreVote, PreVoteGranted
 
 SOON_MIN_S = 0.02
 SOON_SPREAD_S = 0.12
-# Two replicas count as asking for pre-votes at the same time if they ask within this
-# fraction of the shortest election timeout. With equal logs, the replica with the
-# smaller id then campaigns first.
+# Two replicas count as simultaneous rivals if their requests for pre-votes are at most
+# this fraction of the shortest election timeout apart. If their logs are equal, the
+# replica with the smaller id then campaigns first.
 RIVAL_SHARE = 0.2
 
 
 class Election:
     """Runs this replica's pre-vote rounds, and answers the pre-votes of its peers.
 
-    ``may_vote()`` and ``may_campaign()`` say whether this replica may do so now (see
-    `Eligibility`). ``leader_age_s()`` returns the seconds since the last append from a
-    leader, or None if no append has arrived yet. ``sync_s()`` returns how long a sync
-    takes at present.
+    ``may_vote()`` and ``may_campaign()`` say whether this replica may vote and campaign
+    now (see `Eligibility`). ``leader_age_s()`` returns the seconds since the last
+    append from a leader, or None if no append has arrived yet. ``sync_s()`` returns how
+    long a sync takes at present.
     """
 
     def __init__(
@@ -87,7 +87,8 @@ class Election:
         if core.election_deadline_s + self._extra_wait_s() >= now:
             return
         if not self._may_campaign():
-            core.is_asked_to_lead = False  # Drop the leader's request to take over.
+            # Ignore the leader's request that we take over.
+            core.is_asked_to_lead = False
             self._postpone(now)
         elif core.other_voters and not core.is_asked_to_lead:
             self._begin_round(now)
@@ -95,7 +96,10 @@ class Election:
             core.may_campaign = True
 
     def _extra_wait_s(self) -> float:
-        """Return the time of two syncs if an election may be under way (rule 4)."""
+        """Return the time of two syncs if an election may be under way, else 0.
+
+        See rule 4 at the top of this module.
+        """
         core = self._core
         is_under_way = self._has_yielded or core.leader is None
         return 2 * self._sync_s() if is_under_way and core.other_voters else 0.0
@@ -179,9 +183,9 @@ class Election:
     def leader_link_broke(self) -> None:
         """Ask for pre-votes soon: the leader's process or host is probably gone.
 
-        If only the link broke, the peers are still in contact with the leader, and
-        refuse the pre-vote. The random delay keeps two followers from campaigning
-        against each other.
+        If only our connection to the leader broke, the peers are still in contact with
+        the leader, and refuse the pre-vote. The random delay keeps two followers from
+        campaigning against each other.
         """
         self._is_link_down = True
         self._ask_soon()

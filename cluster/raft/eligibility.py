@@ -8,8 +8,8 @@
 - If its disk hangs, a leader steps down, since each write waits for the leader's disk.
   After DISK_HANGS_S the process ends. A full disk returns errors instead of hanging, so
   it does not end the process.
-- A leader that gets no answers from a majority steps down. Its peers may still receive
-  its heartbeats, and would then never elect another leader.
+- A leader that gets no answers from a majority steps down. Otherwise its peers, which
+  may still receive its heartbeats, would never elect another leader.
 - A joining replica neither votes nor campaigns (see `founding`).
 """
 
@@ -26,9 +26,9 @@ from cluster.raft.log_writer import LogWriter
 DISK_HANGS_S = 30.0
 # A write that begins a new segment of the log takes this many syncs.
 SYNCS_PER_WRITE = 4
-# A leader gives up its leadership if it is asked to remove itself from the cluster, or
-# has a slow disk. For this long it then tries to transfer the leadership, and avoids
-# campaigning.
+# A leader gives up its leadership if it has a slow disk, or is asked to remove itself
+# from the cluster. It then spends up to this long trying to transfer the leadership,
+# and avoids campaigning during that time.
 LEAVE_S = 3.0
 
 
@@ -47,7 +47,7 @@ class Eligibility:
         hang_up: Callable[[str], None],
         fatal: Callable[[str], NoReturn],
     ) -> None:
-        """``hang_up(peer)`` closes the links with a peer, which are then redialled."""
+        """``hang_up(peer)`` closes the connections to a peer, so they are redialled."""
         self.is_stopping = False
         self._core = core
         self._writer = writer
@@ -161,8 +161,8 @@ class Eligibility:
             return
         self._core.step_down()
         for peer in self._others():
-            # Peers that still get our heartbeats then notice at once that we stepped
-            # down.
+            # Disconnect, so that peers that were still getting our heartbeats notice at
+            # once that we have stepped down.
             self._hang_up(peer)
 
     def hand_over_if_unfit(self) -> None:

@@ -98,7 +98,7 @@ class Founding:
         self._unlisted_members: set[str] = set()
 
     def tick(self, now_s: float) -> None:
-        """Send FoundQuery to all peers, if a query is due and we are the one to ask."""
+        """Send FoundQuery to all peers, if a query is due and it is our job to ask."""
         if now_s < self._next_round_s or not self._is_mine_to_ask(self._current()):
             return
         me = self._current()
@@ -152,8 +152,8 @@ class Founding:
     def on_query(self, peer: str, message: FoundQuery) -> None:
         """Answer with our cluster and term, unless our settings omit a member.
 
-        If we know of such a member, our settings may be outdated, so this replica must
-        not help to found a cluster (rule 5).
+        If we know of a member that our settings omit, they may be outdated, so this
+        replica must not help to found a cluster (rule 5).
         """
         if self._unlisted_members and self._becoming is None:
             return

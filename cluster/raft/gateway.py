@@ -343,7 +343,7 @@ class Gateway:
     def _replaces_committed(self, message: wire.Append) -> bool:
         """True if the append conflicts with an entry that is committed in our log."""
         # Check only the entries up to our commit index. Most appends begin after that
-        # index, so there is nothing to check.
+        # index, so usually there is nothing to check.
         known = self._node.core.commit_index - message.prev_index
         if known < 0:
             return False
@@ -358,7 +358,7 @@ class Gateway:
             return False
         if index < journal.first_index:
             # Our entry was compacted away, so its term is unknown. But terms never
-            # decrease in a log, so it was at most the term of our oldest entry.
+            # decrease in a log, so that term was at most the term of our oldest entry.
             return term > journal.log[0][2]
         return journal.term_at(index) not in (None, term)
 
@@ -427,7 +427,7 @@ class Gateway:
     # -- sending
 
     def put(self, peer: str, message: wire.Message) -> bool:
-        """Send a message now; False if there is no link."""
+        """Send a message now; False if there is no connection to ``peer``."""
         return self._links.send(peer, wire.encode(self._incarnation, message))
 
     def tick(self, now_s: float) -> None:
@@ -444,8 +444,8 @@ class Gateway:
     def follow_members(self) -> None:
         """Dial the members that the cluster has agreed on, and no other replica.
 
-        As an exception, links to peers that have a newer member list are kept. One of
-        those peers may be the leader, from which we will learn that list.
+        As an exception, connections to peers that have a newer member list are kept.
+        One of those peers may be the leader, from which we will learn that list.
         """
         me = self._node.identity
         if me.standing is Standing.EMPTY:

@@ -141,8 +141,8 @@ def refusal(
             return OTHER_CLUSTER
         return _refusal_among_members(me, peer, hello)
     # At least one side has no cluster yet, so that side's member list comes only from
-    # its settings. The peer's list must contain us, unless we have a cluster. Our list
-    # must contain the peer, unless the peer has a cluster.
+    # its settings. If we have no cluster, the peer's list must contain us. If the peer
+    # has no cluster, our list must contain the peer.
     knows_us = me.node_id in hello.members or bool(me.cluster_id)
     if not knows_us or (peer not in me.members and not hello.cluster_id):
         return NOT_A_MEMBER

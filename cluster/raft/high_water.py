@@ -1,9 +1,10 @@
 """High-water marks: how far each replica's log on disk once reached.
 
-A disk that is restored from an old image has lost the entries that its replica has
-acknowledged since, and its later votes. Only the replica's peers can detect this. So
-each replica tells its peers every second how far its synced log reaches. The peers save
-this mark to a file, and send it back to that replica in every hello (see `rollback`).
+A disk that is restored from an old image lacks the entries that its replica
+acknowledged, and the votes that it cast, after the image was made. Only the replica's
+peers can detect this. So each replica tells its peers every second how far its synced
+log reaches. The peers save this mark to a file, and send it back to that replica in
+every hello (see `rollback`).
 
 The file is kept on a best-effort basis. If it is missing, damaged, of another cluster
 or of a newer version, the replica starts without marks. Damage is reported, since the

@@ -2,7 +2,8 @@
 
 Suppose that two of three disks are restored from old images. Their replicas may then
 elect a leader and acknowledge writes, at indexes where the third replica has other
-acknowledged writes. Neither log may then replace the other. Raft guarantees:
+acknowledged writes. Neither log may then replace the other. To detect this, we check
+two things that Raft normally guarantees:
 
 1. All committed entries of two replicas are the same, as far as both logs reach.
 2. A term has one leader, which begins the term with an entry of its own. So all logs
@@ -75,7 +76,7 @@ class History:
         return tuple(self._runs)
 
     def until(self, index: int) -> tuple[Run, ...]:
-        """Return the runs of the log up to an entry."""
+        """Return the runs of the log up to the entry at ``index``."""
         return _until(self._runs, index)
 
     def extend_back(self, older: Sequence[Run], committed_index: int) -> None:
@@ -111,7 +112,7 @@ class History:
 
 
 def _have_two_leaders(mine: Sequence[Run], theirs: Sequence[Run]) -> bool:
-    """True if the logs have entries of different leaders of the same term."""
+    """True if the two logs show different leaders for the same term."""
     known = {run.term: run for run in mine}
     for other in theirs:
         run = known.get(other.term)

@@ -114,9 +114,9 @@ class RaftJournal(Journal):
         return self._added_bytes - self._synced_bytes
 
     def take(self) -> tuple[list[Record], tuple[int, int, int]]:
-        """Take the records that wait to be written, and return them with a token.
+        """Remove the records that wait to be written; return them with a ``token``.
 
-        Pass the token to ``synced`` once the records are on disk.
+        Pass that value to ``synced`` once the records are on disk.
         """
         records, self._pending = self._pending, []
         if self._commit_index != self._commit_written:
@@ -202,11 +202,11 @@ class RaftJournal(Journal):
             self.member_lists.added(command, index)
 
     def clear(self) -> None:
-        """Raise an error: only library code that we have replaced calls this method."""
+        """Raise an error: we have replaced all library code that calls this method."""
         raise RuntimeError("the log is replaced by reset() only")
 
     def deleteEntriesFrom(self, offset: int) -> None:  # noqa: N802
-        """Truncate the log at ``offset`` in memory."""
+        """Drop the entries from position ``offset`` of the in-memory log on."""
         if offset < len(self.log):
             first_dropped = self.log[offset][1]
             if first_dropped <= self._commit_index:

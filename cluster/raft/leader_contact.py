@@ -6,9 +6,9 @@ from cluster.raft import library
 from cluster.raft.core import RaftCore
 from cluster.raft.transport import RaftTransport
 
-# A replica of a new cluster waits this long after catching up for the members to agree
-# on a schema. Then it serves requests anyway, because agreement needs all members, and
-# one of them may be gone for days.
+# After a replica of a new cluster has caught up, it waits this long for the members to
+# agree on a schema. Then it serves requests anyway, because agreement needs all
+# members, and one of them may be gone for days.
 FIRST_SCHEMA_WITHIN_S = 3.0
 
 
@@ -107,11 +107,11 @@ class LeaderContact:
     def complete_age_s(self) -> float | None:
         """Return the seconds since our log was last known to be complete.
 
-        The log was complete when it had reached the commit index in a leader's append,
-        or when this replica was the leader.
+        Our log is known to be complete when an append arrives whose commit index is
+        within our log, and while this replica is the leader.
 
-        A leader sends only a few MiB of entries to a replica that does not acknowledge
-        them, for example because its disk is full. After that the replica still
+        A replica may stop acknowledging entries, for example because its disk is full.
+        The leader then stops sending it entries after a few MiB. The replica still
         receives the leader's heartbeats, but its state grows stale.
         """
         complete = (self._transport.complete_s, self._led_until_s)

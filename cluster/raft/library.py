@@ -44,8 +44,8 @@ FOLLOWER, CANDIDATE, LEADER = 0, 1, 2
 
 # ``answer(result, reason)``: how the library answers a proposal; reason 0 is success.
 LibraryCallback = Callable[[Any, int], None]
-# Where the answer to a proposal goes: to a callback, or to the follower that forwarded
-# the proposal, under its request id.
+# Where the answer to a proposal goes. That is either a callback, or the follower that
+# forwarded the proposal together with the follower's request id.
 ReplyTo = LibraryCallback | tuple[Node, int]
 # A message of the library is a dict. Its key "type" determines the other keys.
 LibraryMessage = dict[str, Any]

@@ -71,7 +71,7 @@ def read(
 
 
 class MemberAddresses:
-    """The addresses of the other members, and their file."""
+    """Keeps the addresses of the other members, and saves them to a file."""
 
     def __init__(
         self,

@@ -18,7 +18,7 @@ class MemberLists:
     Invariants:
 
     1. ``committed`` is a committed list, at least as new as the applied state.
-    2. ``present`` is the newest list, committed or not. Majorities are counted by it.
+    2. ``present`` is the newest list, committed or not. Majorities refer to this list.
     3. Whenever ``present`` changes, ``changed(present)`` is called before any further
        vote or ack is counted.
     """
@@ -63,9 +63,9 @@ class MemberLists:
         return bool(done) and self.learn(done[-1])
 
     def begin(self, members: Members) -> None:
-        """Adopt the list of the cluster that this replica has just joined.
+        """Adopt the member list of the cluster that this replica has just joined.
 
-        This replaces a list of the same epoch, which came from the settings.
+        If our own list has the same epoch, it came from the settings, and is replaced.
         """
         if members.epoch >= self.committed.epoch:
             self.committed = members

@@ -37,8 +37,8 @@ class MissingFiles:
     def check(self) -> None:
         """Look for missing files, and update ``names``.
 
-        The directory is listed in the log worker, so that this worker cannot create or
-        remove a log segment at the same time.
+        The directory is listed in the log worker's thread. That thread also creates and
+        removes the log segments, so no segment can come or go during the listing.
         """
         snapshot = self._snapshot()
 

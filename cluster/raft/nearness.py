@@ -1,11 +1,11 @@
 """Measures how far this replica's state is behind the leader's, as a time.
 
-Appends cannot show this lag. On a slow link, megabytes of appends are in transit, so
-the commit index in each append is as old as its entries. Instead, a follower keeps
+Appends cannot show this lag. On a slow connection, megabytes of appends are in transit,
+so the commit index in each append is as old as its entries. Instead, a follower keeps
 querying the leader for its commit index, as for Raft's ReadIndex (dissertation, 6.4).
 Once the follower has applied the index in an answer, it has every write that was
-acknowledged before it sent that query. Its *lag* is the time since it sent the newest
-such query, by its own monotonic clock.
+acknowledged before it sent that query. Take the newest query for which that is true.
+The follower's *lag* is the time since it sent that query, by its own monotonic clock.
 
 A follower is *near* while its lag is small. The lag is a time and not a number of
 entries, so a follower that keeps up is near at any rate of writes, even without writes.
@@ -27,13 +27,14 @@ from cluster.raft.peers import Peers
 from cluster.raft.transport import RaftTransport
 from cluster.raft.wire import IndexAnswer, IndexQuery, Message
 
-# A follower measures its lag by asking the leader for its commit index. While the lag
-# is at most ``Timing.near_s``, it asks once per this many append periods (heartbeat
-# intervals). With a larger or unknown lag, it asks in every period.
+# A follower measures its lag by asking the leader for the leader's commit index. While
+# the lag is at most ``Timing.near_s``, the follower asks once every ASK_EVERY_PERIODS
+# append periods (heartbeat intervals). With a larger or unknown lag, it asks in every
+# period.
 ASK_EVERY_PERIODS = 5
-# The leader's answers wait in a queue until this replica has applied the index in them.
-# This is the limit of that queue. When the queue is full, a new answer replaces the
-# newest queued answer.
+# Each answer from the leader names a log index, and waits in a queue until this replica
+# has applied that index. This is the size limit of that queue. When the queue is full,
+# a new answer replaces the newest queued answer.
 MAX_ANSWERS = 1_024
 
 
@@ -152,9 +153,9 @@ class Nearness:
     def is_majority_near(self) -> bool:
         """True if a majority of voters is up to date, not counting this replica.
 
-        Versions up to 0.3.0 do not report whether they are up to date. Such a peer
-        counts only if it is the leader and another peer reports being up to date, which
-        shows that the leader is alive.
+        Versions up to 0.3.0 do not report whether they are up to date. A peer with such
+        a version counts only if it is the leader, and only if another peer reports
+        being up to date. That report shows that the leader is alive.
         """
         near, quorum = self._peers.near(), self._core.quorum
         if near:

@@ -58,10 +58,10 @@ MAX_WAIT_S = 0.05
 # the last sync are committed (COMMIT_SYNCS). The replicas that proposed those entries
 # then get their answers, and the leader waits for their next batches (GATHER_SYNCS).
 # Those batches would otherwise just miss the next sync, and each write would take twice
-# as long. Both waits are fractions of the duration of a sync.
+# as long. The constants give both waits as fractions of the duration of a sync.
 COMMIT_SYNCS, GATHER_SYNCS = 0.5, 0.05
 # On a slow disk, a sync that only saves the commit index would delay the next real
-# write. So such a sync starts only after the disk has been idle for this many times the
+# write. So such a sync waits until the disk has been idle for IDLE_SYNCS times the
 # duration of a sync.
 IDLE_SYNCS = 10
 
@@ -372,8 +372,8 @@ class RaftNode:
     def _next_due_s(self, now_s: float) -> float:
         """Return when the next election or append is due.
 
-        Returns ``now_s`` while proposals wait, or this replica is catching up or
-        leaving.
+        Returns ``now_s`` while proposals are waiting, and while this replica is
+        catching up or leaving.
         """
         core = self.core
         if (
@@ -389,7 +389,7 @@ class RaftNode:
         if self.is_closed or self.identity.standing is Standing.EMPTY:
             return
         if not self.core.is_leader:
-            # Write first, so that the disk works while entries are applied.
+            # Start the write first, so that it overlaps with applying entries.
             self.writer.write()
         self._tick()
         self._note_leader()
@@ -552,7 +552,7 @@ class RaftNode:
             self.sender.offer(peer, newest, self.core.term)
 
     def _needed_by_followers(self) -> set[tuple[int, str]]:
-        """As leader, return where in the log the live followers may continue.
+        """As leader, return which parts of the log the live followers may need.
 
         A pair (index, follower) means that the follower may need the entries after that
         index. Each follower has a pair for the end of its log, and a pair for each
@@ -600,7 +600,7 @@ class Timer:
     """
 
     def __init__(self, ring: Callable[[], None], *, tick_s: float) -> None:
-        """``advance`` ignores a new time that is less than ``tick_s`` earlier."""
+        """``advance`` moves the timer only if that saves at least ``tick_s``."""
         self._ring = ring
         self._tick_s = tick_s
         self._loop = asyncio.get_running_loop()
@@ -615,7 +615,7 @@ class Timer:
         self._timer = self._loop.call_later(wait_s, self._ring)
 
     def advance(self, due_s: float, *, now_s: float) -> None:
-        """Ring earlier if ``due_s`` is at least a tick before the set time."""
+        """Move the timer to ``due_s`` if that is at least one tick earlier."""
         if due_s < self._rings_at_s - self._tick_s:
             self.set(due_s, now_s=now_s)
 

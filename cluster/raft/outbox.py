@@ -3,9 +3,10 @@
 1. A vote, a term or an ack depends on all records that the journal had when the message
    was made. It is sent only after those records are synced.
 2. Appends are sent at once, so that the followers' syncs overlap with the leader's own.
-3. If there is only one voter, its appends also wait for the sync. With more voters, a
-   majority has synced the leader's term, and syncs each entry before it is committed.
-   With one voter, both guarantees depend on the leader's disk alone.
+3. If there is only one voter, its appends also wait for the sync. With several voters,
+   Raft guarantees that a majority has the leader's term on disk, and has each entry on
+   disk before the entry is committed. With one voter, both guarantees depend on the
+   leader's disk alone.
 4. While an ack waits for a slow sync, an extra ack that confirms no entry is sent at
    once. It tells a leader of any release that this follower is alive.
 
@@ -61,7 +62,7 @@ class Outbox:
         return self._journal.member_lists.is_lone
 
     def send(self, peer: str, message: Message) -> bool:
-        """Send an append now, or at the end of the tick; False if there is no link."""
+        """Send an append now, or at the end of the tick; False if not connected."""
         if self._is_lone:
             return self.send_when_synced(peer, message)
         return self._send(peer, message)

@@ -74,8 +74,8 @@ class Peers:
         self._refusals: dict[str, tuple[str, float]] = {}
         # Hellos refused, for the metrics.
         self.refused = 0
-        # Counts the frames that were dropped because they were sent before a peer's
-        # restart, for the metrics.
+        # For the metrics: the number of frames that were dropped because the peer had
+        # sent them before it restarted.
         self.stale_frames = 0
 
     def __getitem__(self, peer: str) -> Peer:

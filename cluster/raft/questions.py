@@ -1,8 +1,8 @@
 """Sends the application's questions to other replicas, without a leader or the log.
 
 A question is a request to one replica, as in an RPC. Questions and answers are opaque
-bytes, and are never resent. They share the links with Raft, so their size and their
-number are bounded.
+bytes, and are never resent. They travel over the same connections as Raft's messages,
+so their size and their number are bounded.
 """
 
 import asyncio

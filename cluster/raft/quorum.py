@@ -69,8 +69,8 @@ class Quorum:
             return self._core.last_index
         match = self._core.match_index
         matched = sorted([match[node] for node in self.voters])
-        # ``matched`` is sorted, so at least ``_needed`` voters have reached the index
-        # at this position from the end.
+        # ``matched`` is sorted in ascending order, so its last ``_needed`` voters have
+        # all reached the returned index.
         return matched[-self._needed]
 
     def heard_s(self) -> float:

@@ -5,8 +5,9 @@ collects the confirmations of a majority. So a follower needs only one round tri
 the leader. One such collection is called a round. A round succeeds if all of the
 following are confirmed after it has begun:
 
-1. The leader of this replica's term reports its commit index. The leader has applied an
-   entry of its own term, so that index covers all earlier terms.
+1. The leader of this replica's term reports its commit index. The leader must have
+   applied an entry of its own term, which ensures that this index covers all earlier
+   terms.
 2. A majority of the voters, including the leader and this replica, is still in that
    term. This proves that no later leader had acknowledged a write when the round began.
 3. All these voters have the same member list, and no change of the list is under way.
@@ -53,7 +54,7 @@ class ReadIndex:
         knows_its_votes: Callable[[], bool],
         first_number: int,
     ) -> None:
-        """Queries are numbered after ``first_number``, which must be random.
+        """Query numbers count up from ``first_number``, which must be random.
 
         That way we ignore late answers to queries from before our last restart.
         """

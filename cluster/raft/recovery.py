@@ -31,7 +31,7 @@ from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
 
 RESTORE_SLICE_S = 0.002
-# While a snapshot is loaded, the worker reads ahead this many times
+# While a snapshot is loaded, the worker reads this many pieces ahead. Each piece has
 # ``Limits.snapshot_piece_bytes``.
 READ_AHEAD_PIECES = 8
 # The name of a marker file that exists while a restore fills an empty data directory.
@@ -83,8 +83,9 @@ async def restore_in_slices(
 ) -> None:
     """Replace the state by a snapshot without blocking the event loop.
 
-    The old and the new state are both in memory meanwhile. To save memory, the snapshot
-    file is not loaded whole: the worker reads only a few chunks ahead.
+    Until the end, the old and the new state are both in memory. To avoid needing even
+    more memory, the snapshot file is not loaded whole: the worker reads only a few
+    chunks ahead.
 
     Raises ValueError for an invalid snapshot, and any error that ``on_disk`` raises.
     """
@@ -230,14 +231,14 @@ def check_peer_list(
 
     The log decides which replicas are members; the settings only say where they are.
     The start is refused if the settings omit two or more voters. The replica might then
-    never reach a majority, or the settings may belong to another cluster. The settings
-    may name additional replicas, which are to be added or were removed.
+    never reach a majority, or the settings may belong to another cluster. It is no
+    error if the settings also name future or former members.
 
     ``remembered`` names the members whose addresses are saved on disk. If one of them
-    is a voter, the start is allowed, because that voter's hello says where the others
-    are. We cannot demand a saved address for every voter: some may have joined while
-    this replica was partitioned. Saved addresses do not help if the settings name no
-    peers at all, since the replica then opens no Raft port.
+    is a voter, the start is allowed despite the omissions, because that voter's hello
+    says where the other voters are. We cannot demand a saved address for every voter:
+    some may have joined while this replica was partitioned. Saved addresses do not help
+    if the settings name no peers at all, since the replica then opens no Raft port.
     """
     if config.peers and any(voter in remembered for voter in recorded.voters):
         return

@@ -21,7 +21,7 @@ STOPS_AFTER_S = 10.0
 
 
 class Removal:
-    """Whether this replica was removed, and since when."""
+    """Tracks whether this replica was removed from the cluster, and since when."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class Removal:
         self._wake()
 
     def check(self, now_s: float) -> None:
-        """Stop this replica once its clients had time to go elsewhere.
+        """Stop this removed replica once its clients have had time to go elsewhere.
 
         The replica keeps running while a leader sends it appends. Such appends mean
         that the replica was added again, which its own log will soon confirm.

@@ -31,7 +31,7 @@ store the states above on disk.
    that lacks this entry. Without restored disks a majority has that entry, so this rule
    costs nothing. With restored disks, it protects entries that the high-water marks do
    not cover.
-6. A replica that has caught up since its start has the same log as a majority, and
+6. Once a replica has caught up after its start, it has the same log as a majority. It
    ignores high-water marks from then on. If its log was once longer, the cluster has
    two conflicting histories (see `history`).
 7. A leader steps down if a peer has more entries of the leader's own term. This means
@@ -59,7 +59,7 @@ GREETING_TIMEOUTS = 2
 
 
 class Rollback:
-    """Whether this replica has lost part of its log, and what it may do meanwhile."""
+    """Tracks whether our disk has lost part of the log, and what we may do then."""
 
     def __init__(
         self,
@@ -84,9 +84,9 @@ class Rollback:
         # How far our log once reached, according to the peers. None unless our disk has
         # lost part of that log.
         self._lost: HighWater | None = None
-        # Maps each peer to the Raft term that it has reported since we found that our
-        # disk has lost data. We follow no leader until every possible majority includes
-        # one of these peers.
+        # Maps each peer to its Raft term. It has only the terms that were reported
+        # after we noticed our disk's data loss. We follow no leader until every
+        # possible majority includes one of these peers.
         self._terms: dict[str, int] = {}
         self._is_following = False
         # Term and index of the newest entry that is known to be committed.
@@ -103,8 +103,8 @@ class Rollback:
     def is_deaf(self) -> bool:
         """True while this replica has lost data, and may not follow a leader yet.
 
-        It must first learn the terms of so many peers that every possible majority
-        includes one of them (rule 1 at the top of this file).
+        It must first learn the current term of at least one peer in every possible
+        majority (rule 1 at the top of this file).
         """
         return self._lost is not None and not self._is_following
 

@@ -4,9 +4,10 @@ Each write waits for the leader's disk sync. The followers sync the same entries
 same time, so the timing of their acks shows how their disks compare with the leader's.
 This works with followers of every release.
 
-The leader hands over only if the much faster followers form a majority without it.
-Otherwise the successor would also have to wait for a slow disk. The successor will not
-find a majority that is much faster than itself, so the leadership does not move back.
+The leader hands over only if a majority of the voters are followers with much faster
+disks. Otherwise the successor would also have to wait for a slow disk. After the
+handover, no majority is much faster than the successor, so the leadership does not move
+back.
 """
 
 from collections.abc import Callable
@@ -76,7 +77,7 @@ class SlowLeader:
         self._leave(successors)
 
     def _faster_majority(self, now_s: float, took_s: float) -> tuple[str, ...]:
-        """Return the much faster voters if they form a majority, else ``()``."""
+        """Return the voters with much faster disks if they are a majority, or ()."""
         if took_s <= SLOW_SYNC_S or not self._core.is_leader:
             return ()
         voters = self._core.quorum.voters

@@ -7,8 +7,8 @@ only. Wrong data from a peer ends the transfer, and a disk error ends this proce
 The sender never resends a piece. Without an ack it waits for SILENCE_S, and then offers
 the snapshot again. The receiver avoids that wait in two cases:
 
-1. An offer can arrive while our own link to the sender is down. The last ack that could
-   not be sent is sent when the link is up again.
+1. An offer can arrive while our own connection to the sender is down. The last ack that
+   could not be sent is sent when that connection is up again.
 2. After a repeated offer, the sender may either restart or continue the transfer, and
    we cannot tell which. So we keep the partial file, and acknowledge duplicate pieces
    again.
@@ -42,8 +42,8 @@ class SnapshotReceiver:
 
     ``is_known(index, term)`` is true if this replica has the offered state already.
 
-    ``install`` gets a verified snapshot. ``installed`` must be called once it has
-    replaced the state.
+    ``install`` gets a verified snapshot. ``installed`` must be called once that
+    snapshot has replaced the state.
     """
 
     def __init__(
@@ -124,7 +124,7 @@ class SnapshotReceiver:
 
         if piece.offset < transfer.received_bytes:
             # This piece is a duplicate. Its ack goes through the worker's queue, since
-            # the worker may not have written the first copy yet.
+            # the worker may not have written the original piece yet.
             self._worker.submit(lambda: None, written, self._failed)
             return
         transfer.received_bytes += len(piece.data)
@@ -181,7 +181,7 @@ class SnapshotReceiver:
             self._unsent[peer] = ack
 
     def on_connected(self, peer: str) -> None:
-        """Send the ack that has waited for the link to ``peer``."""
+        """Send the ack that has waited for the connection to ``peer``."""
         if peer in self._unsent:
             self._ack(peer, self._unsent[peer])
 

@@ -1,6 +1,6 @@
 """Translates between the library's messages and ours, and fixes its protocol.
 
-P1 to P7 are the defects of PySyncObj 0.3.17 as docs/internals/raft.md numbers them.
+P1 to P7 refer to the list of PySyncObj 0.3.17's defects in docs/internals/raft.md.
 """
 
 from cluster.entry import LogEntry
@@ -36,8 +36,8 @@ class RaftTransport(Transport):
     Outgoing appends do not pass through here: the class `Appends` sends them.
     """
 
-    # `RaftNode` sets this later: the core needs its transport, so it is built after the
-    # transport.
+    # `RaftNode` sets this attribute later. The core needs the transport, so the core is
+    # built second.
     core: RaftCore
 
     def __init__(
@@ -53,13 +53,13 @@ class RaftTransport(Transport):
         self.nodes = library.Nodes({peer: NodeId(peer) for peer in peers})
         # When the last append from a leader arrived, on the library's clock.
         self.last_append_s: float | None = None
-        # When an append last arrived whose commit index was within our log. At that
+        # The time of the last append whose commit index was within our log. At that
         # time, our log had every entry that the leader had reported as committed.
         self.complete_s: float | None = None
-        # The term and commit index of the first append that matched our log, among the
-        # appends from the latest leader.
+        # The term and commit index of the latest leader's first append that matched our
+        # log.
         self.first_match: tuple[int, int] = (0, 0)
-        # The commit index in the last append of a leader.
+        # The commit index in the last append that we received from a leader.
         self.leader_commit = 0
         # On a leader: the index at which each follower's log ends, according to its
         # last ack. The follower wants the entries after that index.
@@ -108,14 +108,14 @@ class RaftTransport(Transport):
     def _ack(self, message: LibraryMessage) -> Ack:
         next_index, reset = message["next_node_idx"], message["reset"]
         # If our log already had all entries of the append, the library acknowledges our
-        # whole log. Acknowledge only up to the end of the append instead: our later
-        # entries may differ from the leader's (see ``_deliver_known``).
+        # whole log. Instead, acknowledge only up to the end of the append, because our
+        # later entries may differ from the leader's (see ``_deliver_known``).
         if self._ack_instead is not None:
             next_index, reset = self._ack_instead, False
         elif reset:
             # The append did not match our log. Ask the leader to resend from just after
             # our commit index, since every leader's log matches ours up to there (part
-            # of the fix for defect P4).
+            # of the fix for defect P4 in docs/internals/raft.md).
             committed = max(self.core.commit_index, self.core.applied_index)
             next_index = committed + 1
         return Ack(
@@ -134,9 +134,9 @@ class RaftTransport(Transport):
         self._votes.asked(term, now_s=library.now_s())
 
     def synced_before(self, at_s: float) -> set[str]:
-        """Return the followers that had acknowledged our synced entries by ``at_s``.
+        """Return the followers that acknowledged the just synced entries by ``at_s``.
 
-        Only the entries of the sync that has just ended are meant. Call this after that
+        These are the entries of our own sync that has just ended. Call this after that
         sync, and before ``on_synced``.
         """
         return {
@@ -147,7 +147,7 @@ class RaftTransport(Transport):
         }
 
     def on_synced(self) -> None:
-        """After a sync, count the acks that waited for our own copy of the entries."""
+        """After a sync, count the acks that waited for our own disk."""
         durable = self._journal.durable_index
         for peer, ack in list(self._held_acks.items()):
             if ack.next_index - 1 <= durable:
@@ -160,8 +160,8 @@ class RaftTransport(Transport):
         """Handle an append of the current or a newer term.
 
         While more than MAX_UNSYNCED_BYTES wait for the disk, new entries are dropped as
-        if the link had lost them. Memory would otherwise grow: after each reconnect, a
-        leader sends more entries without waiting for an ack, and our disk may be full
+        if the network had lost them. Memory would otherwise grow: after each reconnect,
+        a leader sends more entries without waiting for an ack, and our disk may be full
         for days.
         """
         self.last_append_s = library.now_s()
@@ -261,7 +261,8 @@ class RaftTransport(Transport):
             self._appends.answered(peer, ack.next_index)
         if success and not reset and ack.next_index - 1 > self._journal.durable_index:
             self._hold(peer, ack)
-            # Until our own copy is synced, the ack only shows that the peer is alive.
+            # Until we have synced these entries ourselves, the ack only shows that the
+            # peer is alive.
             success = False
         next_index = core.next_index
         before = next_index[node]
@@ -295,8 +296,8 @@ class RaftTransport(Transport):
         if node in core.match_index:
             core.match_index[node] = 0
             # Start at the end of our log, so that the peer's next ack says which
-            # entries it lacks. If we guessed, megabytes of entries that it cannot use
-            # could block a slow link.
+            # entries it lacks. If we guessed, we might send megabytes of entries that
+            # the peer cannot use, and so block a slow connection.
             core.next_index[node] = self._journal.last_index + 1
 
     def on_vote(self, peer: str, vote: Vote) -> None:
@@ -318,9 +319,8 @@ class RaftTransport(Transport):
     def on_forward(self, peer: str, forward: Forward) -> None:
         """Queue a follower's proposal, and ignore duplicates of the message.
 
-        If duplicates were queued too, the first copy could be refused and the second
-        one accepted. The follower would then report a refusal for a write that took
-        effect.
+        If duplicates were queued too, the original could be refused and its duplicate
+        accepted. The follower would then report a refusal for a write that took effect.
         """
         if forward.request_id <= self._forwarded.get(peer, -1):
             self.stale_dropped += 1
@@ -434,8 +434,9 @@ class Votes:
     """Counts the votes in this replica's latest election, at most one per voter.
 
     Late votes are ignored. A voter that loses its disk forgets its vote, and could vote
-    again in the same term, which might elect two leaders. So votes expire, and such a
-    voter rejoins only after its former vote has expired (see `founding`).
+    again in the same term, which might elect two leaders. So votes expire, and a voter
+    that has lost its disk rejoins only after its former vote has expired (see
+    `founding`).
     """
 
     def __init__(self) -> None:

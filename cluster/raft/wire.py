@@ -1,7 +1,7 @@
 """The messages between replicas, as typed msgpack.
 
-Nothing from the network is unpickled. The link is closed if a message does not decode
-exactly, or contains one of PySyncObj's entry types that we never write (such as
+Nothing from the network is unpickled. The connection is closed if a message does not
+decode exactly, or contains one of PySyncObj's entry types that we never write (such as
 MEMBERSHIP or VERSION). Each frame begins with the id of the sender's process (its
 incarnation), so frames from before the sender's restart can be recognised.
 """
@@ -22,8 +22,8 @@ MAX_CODES = 16
 MAX_NAMES = 64
 Word = Annotated[str, msgspec.Meta(max_length=MAX_WORD)]
 
-# The size limit of the body of a `Question` or `Answer`. With this limit, such a
-# message delays Raft's messages no longer than a full batch of commands does.
+# The size limit of the body of a `Question` or `Answer`. It ensures that neither delays
+# Raft's messages more than a full batch of commands would.
 MAX_BODY_BYTES = 256 * 1024
 Body = Annotated[bytes, msgspec.Meta(max_length=MAX_BODY_BYTES)]
 
@@ -145,7 +145,7 @@ class KeepAlive(Message, frozen=True, gc=False, tag=11):
 
 
 class SnapshotOffer(Message, frozen=True, gc=False, tag=12):
-    """Offers a snapshot, as the leader's log lacks entries that the receiver needs."""
+    """Offers a snapshot to a follower that needs entries the leader has dropped."""
 
     term: Count
     index: Count

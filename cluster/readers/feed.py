@@ -40,8 +40,8 @@ from cluster.state_machine import POSITIONS_PER_INDEX, Applied, Withdrawn
 from cluster.status import ClusterView, MemberView
 
 MAX_READERS = 32
-# Flow control: sending to a read replica pauses while it has this many bytes that it
-# has not processed yet.
+# Flow control: the feed pauses if it has sent a read replica this many bytes that are
+# not processed yet.
 WINDOW_BYTES = 4 * 1024 * 1024
 # After sending entries, the feed pauses this long to collect the next ones into one
 # message.
@@ -112,7 +112,7 @@ class _Reader:
 
 
 class Feed:
-    """Handles the link events of read replicas, and passes the rest on to Raft.
+    """Handles the connection events of read replicas; passes all others to Raft.
 
     Invariant: while any read replica is connected, the backlog gets every entry that
     the ledger applies.
@@ -136,16 +136,16 @@ class Feed:
         self._loop = asyncio.get_running_loop()
         self._backlog = Backlog(ledger, backlog_bytes)
         self._readers: dict[str, _Reader] = {}
-        # Maps a read replica to its accepted hello, until ``on_connected`` takes it.
-        # That call follows in the same iteration of the event loop.
+        # Maps a read replica to its accepted hello. ``on_connected`` removes the hello,
+        # later in the same iteration of the event loop.
         self._hellos: dict[str, Hello] = {}
-        # Maps each read replica that fell silent and then disconnected to the time
-        # until which ``names`` still lists it.
+        # The read replicas that fell silent and then disconnected. Each maps to the
+        # time until which ``names`` still lists it.
         self._missed: dict[str, float] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._sending_snapshot = asyncio.Lock()
-        # (time, peer): when the latest write of a read replica was or will be proposed,
-        # and which read replica sent it. See PACE_S.
+        # (time, peer) of the latest write from a read replica: when it was or will be
+        # proposed, and which read replica sent it. See PACE_S.
         self._released: tuple[float, str] = (0.0, "")
         self._questions = Questions(
             "", self._send, first_number=0, report=surroundings.report

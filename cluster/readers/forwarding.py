@@ -29,7 +29,7 @@ _batches = msgspec.msgpack.Decoder(Batch)
 
 
 class _PartOfEntry(BatchResult, frozen=True, gc=False):
-    """The result of our commands, which begin at ``offset`` in the feeder's batch."""
+    """The result of our commands. They begin at ``offset`` in the feeder's batch."""
 
     offset: int
 

@@ -26,9 +26,9 @@ from cluster.ports import Worker
 from cluster.raft.recovery import RESTORE_SLICE_S, restore_in_slices
 from cluster.readers.messages import Entries, Piece, Status
 
-# The feeder's statuses wait in a queue until we have applied the index in them. This is
-# the limit of that queue. When the queue is full, a new status replaces the newest
-# queued status.
+# Each status from the feeder names a log index, and waits in a queue until we have
+# applied that index. This is the size limit of that queue. When the queue is full, a
+# new status replaces the newest queued status.
 MAX_AWAITED = 1_024
 
 

@@ -69,8 +69,8 @@ class Status(Message, frozen=True, gc=False, tag=2):
     sent_s: float
     view: ClusterView
     lag_s: float
-    # The addresses at which this member reaches the other members, by node id. They
-    # help while DNS still has a member's former address.
+    # The addresses at which this member reaches the other members, by node id. The read
+    # replica needs them while DNS still has a member's former address.
     peer_addresses: dict[str, str] = {}
 
 

@@ -52,15 +52,15 @@ from cluster.status import (
 )
 from cluster.waiters import IndexWaiters
 
-# How often the feeder is polled, and how often the other members are.
+# The intervals between polls of the feeder, and between polls of the other members.
 TICK_S, KEEP_ALIVE_S = 0.1, 1.0
 # A write that was sent to a former feeder may still await its answer. The write is
-# given up once the former feeder has been silent or stale for this many ticks in a
-# row, during which the present feeder was up to date. Otherwise the write would block
-# all later writes until its deadline.
+# given up after this many ticks in a row in which the former feeder was silent or
+# stale, and the present feeder was up to date. Otherwise the write would block all
+# later writes until its deadline.
 GIVE_UP_TICKS = 20
-# A read replica discards its state and follows another cluster if, for this long, only
-# members of that other cluster have had a leader. This happens after a restore from a
+# If for this long only the members of another cluster have had a leader, a read replica
+# discards its state and follows that cluster. This happens after a restore from a
 # backup.
 OTHER_CLUSTER_S = 5.0
 # When a read replica must discard its state, it calls ``Surroundings.retire`` with a
@@ -173,8 +173,8 @@ class Reader:
         self._choose()
 
     def on_frame(self, peer: str, frame: bytes) -> None:
-        # Any frame shows that the member is alive. On a slow link, its answer to a poll
-        # may be queued behind many entries.
+        # Any frame shows that the member is alive. On a slow connection, the member's
+        # answer to a poll may be queued behind many entries.
         self._sources[peer].unanswered = 0
         match message := messages.decode(messages.to_reader, frame):
             case Entries() | Piece():
@@ -290,7 +290,7 @@ class Reader:
     def _watch_lag(self, now_s: float) -> None:
         """Update ``_is_lagging``.
 
-        As on a member, a lag is not reported while the leader is silent.
+        Like a member, a read replica reports no lag while the leader is silent.
         """
         lag_s, timing = now_s - self._intake.complete_s, self._config.timing
         if lag_s <= timing.near_s:
@@ -561,7 +561,7 @@ class Reader:
         self._stopping = True
 
     async def stop(self) -> None:
-        """Finish pending writes, and close links and workers."""
+        """Finish pending writes, and close the connections and the worker threads."""
         self._stopping = True
         self._batcher.close()
         deadline_s = self._loop.time() + DRAIN_S

@@ -13,13 +13,14 @@ from cluster.status import REMOVED, ClusterView, Role
 SILENT_POLLS = 5
 # A member counts as stale if it has had no contact with its leader for this long.
 STALE_S = 0.6
-# Read replicas prefer the same feeder until it feeds this many of them, and only then
-# use the next member. The writes of one feeder's read replicas share log entries, which
-# saves work for the leader.
+# All read replicas prefer the same member as their feeder, until it feeds GROUP read
+# replicas. Only then do they use the next member. This saves work for the leader,
+# because writes that go through the same feeder share log entries.
 GROUP = 8
-# Among equally good members, the grouping described at GROUP prefers one. This is the
-# probability that a read replica switches to that member, each time it chooses a
-# feeder. It is small, so that the read replicas do not all switch at once.
+# If several members are equally good feeders, one of them is preferred (see GROUP).
+# Each time a read replica chooses a feeder, it switches to the preferred member with
+# this probability. The probability is small, so that the read replicas do not all
+# switch at once.
 BALANCE_CHANCE = 0.01
 
 

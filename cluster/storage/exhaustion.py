@@ -1,4 +1,4 @@
-"""Disk errors that mean a temporary lack of a resource, not a broken disk.
+"""The disk errors that indicate a temporary shortage, not a broken disk.
 
 Space, inodes, quotas and descriptors can become available again, and a file system that
 was made read-only can become writable again. So these errors do not end the replica:

@@ -180,9 +180,9 @@ def _allocate(descriptor: int, size: int) -> None:
     """Make a file occupy ``size`` bytes: by fallocate, or else by writing them.
 
     ext4, XFS, Btrfs and tmpfs allocate blocks, and overlayfs passes the call on. ZFS
-    only checks that there is room, and makes a sparse file. Over old versions of NFS
-    the C library writes zeros, which a compressing file system does not store. So the
-    fallback writes random bytes, which cannot be compressed.
+    only checks that there is room, and makes a sparse file. On old versions of NFS, the
+    C library writes zeros instead, which a compressing file system does not store. So
+    the fallback writes random bytes, which cannot be compressed.
     """
     os.ftruncate(descriptor, 0)
     if sys.platform != "darwin":

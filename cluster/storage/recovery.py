@@ -94,7 +94,7 @@ class EndMarker:
 
     1. The marker is renamed once the new segment is durable, so it never names a
        segment that a power cut can take away. The renaming itself is not synced: a
-       marker that is older than the log is ignored.
+       marker that names an earlier segment is ignored.
     2. Older versions leave the marker alone. If such a version began a new cluster in
        the directory, the marker names another cluster, and is ignored as well.
     """
@@ -248,8 +248,8 @@ def note_records(segments: list[LiveSegment], records: Sequence[Record]) -> None
 def replay(files: Files) -> Replay:
     """Read the whole log, and prepare its end for appending.
 
-    Raises DiskCorrupt or StartRefused (see the module's table). Until the whole log is
-    verified, it changes nothing except that it removes temporary files.
+    Raises DiskCorrupt or StartRefused (see the module's table). Temporary files are
+    removed, but nothing else on disk changes until the whole log is verified.
     """
     names = files.names()
     result = Replay(EndMarker(files, names))

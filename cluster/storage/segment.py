@@ -69,7 +69,7 @@ def segment_name(sequence: int) -> str:
 
 
 def sequence_of(name: str) -> int | None:
-    """Return the sequence of a segment's file name; None for any other file."""
+    """Return the sequence number in a segment's file name; None for other files."""
     match = _NAME.fullmatch(name)
     return int(match[1], 16) if match else None
 
@@ -108,10 +108,10 @@ def begin_segment(files: Files, sequence: int, content: bytes) -> AppendFile:
 def read_segment(files: Files, sequence: int, *, newest: bool) -> SegmentContent:
     """Read one segment.
 
-    Raises DiskCorrupt if synced data is damaged. Data counts as synced if a later batch
-    records it as synced, or if this is not the ``newest`` segment. Other damage at the
-    end of the newest segment is an unfinished write, which was never acknowledged, and
-    is no error.
+    Raises DiskCorrupt if synced data is damaged. Data is considered synced if a later
+    batch says so, or if this is not the ``newest`` segment. Other damage at the end of
+    the newest segment is an unfinished write, which was never acknowledged, and is no
+    error.
     """
     name = segment_name(sequence)
     data = _read_all(files, name)

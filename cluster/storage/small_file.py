@@ -15,7 +15,7 @@ MAX_FILE_BYTES = 64 * 1024
 
 
 class Damaged(Exception):
-    """The file exists, but is not what was written."""
+    """The file exists, but its content differs from what was written."""
 
 
 def read(files: Files, name: str) -> bytes | None:

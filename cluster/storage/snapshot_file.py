@@ -122,7 +122,7 @@ def read_saved_ends(file: ReadFile) -> SavedMeta:
     """Return a backup file's header after checking only its first and last frame.
 
     This detects a truncated file at once, however large it is, but no damage between
-    those two frames. Raises as ``read_meta``.
+    those two frames. Raises the same errors as ``read_meta``.
     """
     meta = read_saved_meta(file)
     place = meta.size_bytes - _FRAME.size - _TRAILER.size
@@ -182,7 +182,7 @@ def read_chunks(file: ReadFile) -> Iterator[bytes]:
 
 
 def verify(file: ReadFile) -> SnapshotMeta:
-    """Read the whole file once. Raises SnapshotDamaged or NewerFormat."""
+    """Check the file by reading all of it. Raises SnapshotDamaged or NewerFormat."""
     for _ in read_chunks(file):
         pass
     return read_meta(file)

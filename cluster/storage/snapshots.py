@@ -80,8 +80,8 @@ class SnapshotStore:
     ) -> SnapshotMeta:
         """Write a snapshot and remove older ones; return ``meta`` with the file size.
 
-        With ``is_only_copy``, the file is read back and verified before it gets its
-        final name, as no other replica has the state. After an error the former
+        ``is_only_copy`` means that no other replica has the state. The file is then
+        read back and verified before it gets its final name. After an error the former
         snapshot still exists. Raises OSError, and DiskCorrupt if the verification
         fails.
         """

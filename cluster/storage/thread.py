@@ -1,9 +1,9 @@
 """A thread for work that waits for the disk. Implements `cluster.ports.Worker`.
 
-Each commit passes through this thread. So it uses one C queue and one
-``call_soon_threadsafe``, which take 14 to 20 us per round trip; the futures of an
-executor take 50% longer. It is not a daemon thread, so the interpreter does not exit
-during a write.
+Each commit passes through this thread. So the worker uses only one C queue and one
+``call_soon_threadsafe``, which take 14 to 20 microseconds per round trip. The futures
+of an executor take 50% longer. The thread is not a daemon, so the interpreter does not
+exit during a write.
 """
 
 import asyncio

@@ -36,8 +36,8 @@ from cluster.storage.segment import (
     segment_name,
 )
 
-# This many zero bytes are preallocated after the end of the log. More would make
-# segments longer, and the sync of the zeros slower.
+# This many zero bytes are preallocated after the end of the log. A larger number would
+# make the segments longer, and syncing the zeros would take more time.
 AHEAD_BYTES = 256 * 1024
 
 
@@ -182,8 +182,8 @@ class Wal:
         """Begin the next segment."""
         self._cut_loose_end()
         if self._file is not None:
-            # Trim the zeros: older segments must end with their last batch, so that
-            # anything else at their end means bit rot.
+            # Trim the preallocated zeros. An older segment must end with its last
+            # batch, so that recovery can treat any other bytes at its end as damage.
             self._file.trim()
         last = self._segments[-1] if self._segments else LiveSegment(0, 0, 0)
         state = self._state

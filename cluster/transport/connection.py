@@ -46,7 +46,7 @@ class Connection(asyncio.Protocol, ABC):
         """If ``on_frame`` is None, any frame from the peer ends the connection."""
         self.peer = ""
         self.remote = remote
-        # Why the handshake failed; None while it has not.
+        # Why the handshake failed; None unless it has failed.
         self.problem: Trouble | None = None
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.established: Established | None = None
@@ -145,7 +145,7 @@ class Connection(asyncio.Protocol, ABC):
             self.ended.set_result(None)
 
     def end(self, reason: Reason | None = None, detail: str = "") -> None:
-        """Close at once, drop unsent bytes, and count and report ``reason``, if any.
+        """Close at once, dropping unsent bytes. Count and report ``reason``, if any.
 
         ``connection_lost`` follows in a later iteration of the event loop.
         """
@@ -160,9 +160,9 @@ class Connection(asyncio.Protocol, ABC):
             self._transport.abort()
 
     def send(self, frame: bytes) -> bool:
-        """Queue a frame; return False if the link has ended.
+        """Queue a frame; return False if the connection has ended.
 
-        A frame that does not fit into the send buffer ends the link.
+        If the frame does not fit into the send buffer, the connection ends.
         """
         if self.is_closing or self.established is None or self._transport is None:
             return False
@@ -208,7 +208,7 @@ class Connection(asyncio.Protocol, ABC):
         self._timer = self._loop.call_at(at_s, self._listen, at_s)
 
     def _listen(self, due_at_s: float) -> None:
-        """End the link if it was silent for too long; otherwise check again later."""
+        """End the connection if it was silent for too long; else check again later."""
         if self.is_closing:
             return
         if self._stood_still(due_at_s):

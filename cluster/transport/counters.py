@@ -1,4 +1,4 @@
-"""The counters of the links; every refused or ended connection is reported here."""
+"""Counters for the connections to peers, including each refusal and each end."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -10,7 +10,7 @@ MAX_DETAIL_CHARACTERS = 300
 
 @dataclass(slots=True)
 class LinkCounters:
-    """Counts the links' connections, frames and bytes since the process started.
+    """Counts connections to peers, frames and bytes since the process started.
 
     ``on_rejected(text, remote)`` is called for each connection that we refuse or end.
     ``text`` is a `Reason`, followed by a colon and a detail if there is a detail.

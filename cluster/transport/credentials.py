@@ -1,8 +1,8 @@
 """The keys and certificates of this replica, read from their files when those change.
 
 This lets an operator rotate a key or renew a certificate without a restart, and without
-breaking any link. While a file is invalid, for example half written, the last valid
-keys and certificates stay in use, and the log reports the invalid file.
+breaking any connection. While a file is invalid, for example half written, the last
+valid keys and certificates stay in use, and the log reports the invalid file.
 
 With `TlsAndKey`, the files that exist determine how peers are authenticated:
 
@@ -107,7 +107,9 @@ class Credentials:
         node_id: str,
         on_read: Callable[[str, tuple[str, ...]], None],
     ) -> None:
-        """Read the files. Raises ConfigError if one is invalid, or none exists.
+        """Read the key and certificate files.
+
+        Raises ConfigError if one of the files is invalid, or if none of them exists.
 
         ``on_read(trouble, accepts)`` is called after a change of the files. ``trouble``
         is empty if the files are valid, and ``accepts`` is the new result of
@@ -275,7 +277,7 @@ class Credentials:
         return [str(error) for error in problems]
 
     def _take_certificates(self, new: _Certificates | None) -> None:
-        """Use a new certificate at once, or keep it until peers have accepted it.
+        """Use a new certificate at once, or hold it back until peers have accepted it.
 
         Raises ConfigError if peers would refuse the new certificate while the old one
         is still good.
@@ -286,9 +288,9 @@ class Credentials:
             self._certificates = new
         elif new.flaw and not former.flaw:
             assert self._tls is not None
-            # Keep the old certificate for now, and read the files again when it
-            # expires. From then on, the faulty new certificate is no worse than the old
-            # one.
+            # Keep the old certificate for now, and read the files again when the old
+            # certificate expires. From then on, the faulty new certificate is no worse
+            # than the old one.
             self._look_again_at_s = former.lifetime.ends_s if former.lifetime else None
             raise _Refused(
                 f"a replica with the CA file {self._tls.ca_file} refuses the"

@@ -20,8 +20,8 @@ def framed(body: bytes) -> bytes:
 class FrameReader:
     """Cuts received bytes into frames.
 
-    The caller takes frames one by one, so it can change ``limit_bytes``, or stop,
-    between two frames of one chunk.
+    The caller takes frames one by one. So between any two frames it can stop, or change
+    ``limit_bytes``, even if both arrived in the same chunk of bytes.
 
     Invariant: the buffer never holds more than one frame and the last chunk.
     """

@@ -4,12 +4,13 @@
     start()        -- offer ------------------>  checks version, names, key id
     judges hello  <-- answer: point, {hello_r} -
                    -- {hello_i} -------------->  judges hello
-    link is up    <-- {verdict} ---------------  link is up
+    established   <-- {verdict} ---------------  established
 
-In shared-key mode, the messages in braces are encrypted and authenticated ("sealed"),
-with one key per direction. Both keys are derived from the shared key and an ephemeral
-X25519 exchange, salted with the hash of all plaintext bytes: nonces, node ids, version,
-mode. This has two consequences:
+hello_r and hello_i are the hellos of the responder and the initiator, and "point" is an
+X25519 public key. In shared-key mode, the messages in braces are encrypted and
+authenticated ("sealed"), with one key per direction. Both keys are derived from the
+shared key and an ephemeral X25519 exchange, salted with the hash of all plaintext
+bytes: nonces, node ids, version, mode. This has two consequences:
 
 1. If hello_r can be decrypted, the responder has the shared key and is not replaying
    another connection. hello_i proves the same of the initiator.
@@ -89,7 +90,7 @@ class Party:
 
 @dataclass(frozen=True, slots=True)
 class Established:
-    """The result of a handshake: the peer, and the keys of the connection."""
+    """The result of a handshake: the peer, and the connection's session keys."""
 
     peer: str
     sealer: Sealer
@@ -129,7 +130,7 @@ class Share:
 def initiator_keys(
     key: SharedKey, exchanged: bytes, transcript: bytes
 ) -> tuple[AeadSealer, AeadOpener]:
-    """Return the initiator's keys: one for sending, and one for receiving."""
+    """Return the initiator's session keys, for sending and for receiving."""
     to_responder, to_initiator = _derive(key, exchanged, transcript)
     return AeadSealer(to_responder), AeadOpener(to_initiator)
 
@@ -137,13 +138,13 @@ def initiator_keys(
 def responder_keys(
     key: SharedKey, exchanged: bytes, transcript: bytes
 ) -> tuple[AeadSealer, AeadOpener]:
-    """Return the responder's keys: one for sending, and one for receiving."""
+    """Return the responder's session keys, for sending and for receiving."""
     to_responder, to_initiator = _derive(key, exchanged, transcript)
     return AeadSealer(to_initiator), AeadOpener(to_responder)
 
 
 def _derive(key: SharedKey, exchanged: bytes, transcript: bytes) -> tuple[bytes, bytes]:
-    """Return (key towards the responder, key towards the initiator).
+    """Return the session keys for frames to the responder, and to the initiator.
 
     The shared key and the X25519 secret both have a fixed length, so concatenating them
     is unambiguous. The salt is the hash of the handshake's transcript, which differs

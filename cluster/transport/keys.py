@@ -1,11 +1,11 @@
 """Shared keys and the file that holds them.
 
-One key per line, ``srk1:`` and 32 bytes as base64url; ``#`` starts a comment. The
-prefix versions the format and lets secret scanners find a key that leaked. Errors
-name the line, never its content.
+Each line has one key: the prefix ``srk1:``, then 32 bytes in base64url. ``#`` starts a
+comment. The prefix gives the version of the format, and lets secret scanners find a
+leaked key. Errors give the line's number, never its content.
 
 Read replicas get a read key, which begins with ``srr1:``. It is derived from a Raft
-key, so the members need no second file, and it does not reveal the Raft key.
+key, so the members need no second file. A read key does not reveal the Raft key.
 """
 
 import base64
@@ -54,7 +54,7 @@ def generate_key() -> str:
 
 
 def read_keys_text(raft_keys: str, source: str = "the Raft key") -> str:
-    """Convert a Raft key file's text into the key file for read replicas.
+    """Derive the text of the read replicas' key file from the Raft key file.
 
     Raises ConfigError.
     """
@@ -105,7 +105,7 @@ def _parse_key(line: str, where: str, prefix: str) -> SharedKey:
     if encoded == line:
         raise ConfigError(f"{where}: a key begins with {prefix!r}")
     try:
-        # Use the strict decoder, since the default one skips invalid characters.
+        # Decode strictly: by default, the decoder skips invalid characters.
         bare = encoded.rstrip("=").encode("ascii")
         padded = bare + b"=" * (-len(bare) % 4)
         secret = base64.b64decode(padded, altchars=b"-_", validate=True)
@@ -121,9 +121,9 @@ def _parse_key(line: str, where: str, prefix: str) -> SharedKey:
 def exposure(mode: int, owner_uid: int, our_uid: int) -> str | None:
     """Return why a key file's permissions are too open, or None if they are not.
 
-    Only the owner may read the file. A file that root owns and that we read through our
-    group is accepted as well: Kubernetes mounts secrets like that for a non-root
-    process, which could not change the mode. PostgreSQL has the same rule.
+    Only the owner may read the file. As an exception, our group may read a file that
+    root owns. Kubernetes mounts secrets that way for a non-root process, and the
+    process could not change the mode. PostgreSQL has the same rule.
     """
     if mode & stat.S_IRWXO:
         return "others may access it"

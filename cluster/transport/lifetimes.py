@@ -72,7 +72,7 @@ def _issuers(certificate: x509.Certificate, pem: bytes) -> Iterator[x509.Certifi
         if not issuers or certificate in issuers:
             return
         # The file may hold both a renewed authority and the former one, with the same
-        # key. Use the one that expires last.
+        # public key. Use the authority that expires last.
         certificate = max(issuers, key=lambda one: one.not_valid_after_utc)
         yield certificate
 

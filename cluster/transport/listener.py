@@ -34,8 +34,8 @@ ACCEPT_RETRY_S = 0.1
 RESOLVE_S = 5.0
 NO_IPV6 = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
 # The first byte of a TLS connection (RFC 8446, 5.1). Our own handshake never begins
-# with this byte. It begins with a frame's length, and a length with this first byte
-# would be 350 MB.
+# with this byte: it begins with a frame's length, and this first byte would mean a
+# length of 350 MB.
 TLS_HANDSHAKE = b"\x16"
 # A fatal alert: handshake_failure (RFC 8446, 6).
 TLS_REFUSED = bytes((21, 3, 3, 0, 2, 2, 40))
@@ -45,9 +45,9 @@ HELLO_BYTES = 65_536
 
 
 async def bind(address: Address) -> list[socket.socket]:
-    """Return a listening socket for each address of the host; an empty host means all.
+    """Return a listening socket for each IP address of the host.
 
-    Raises StartRefused.
+    An empty host means all interfaces. Raises StartRefused.
     """
     host, port = address
     where = f"the Raft port {host or '*'}:{port}"
@@ -168,7 +168,7 @@ class Listener:
                 return
             except OSError:
                 # No free descriptors or memory. The socket stays readable, so without a
-                # pause this would spin. Established links are not affected.
+                # pause this would spin. Established connections are not affected.
                 self._pause(listening)
                 return
             remote = f"{addr[0]}:{addr[1]}"

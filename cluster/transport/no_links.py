@@ -1,4 +1,4 @@
-"""The links of a cluster of one replica: `cluster.ports.Links` without any peer."""
+"""Implements `cluster.ports.Links` for a cluster of one replica, without peers."""
 
 from cluster.ports import LinkEvents
 from cluster.status import Trouble

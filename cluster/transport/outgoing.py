@@ -23,8 +23,9 @@ class OutgoingLink(Connection):
     """Sends frames to one peer; each event loop iteration makes one write.
 
     The peer sends nothing on this connection, so a dead peer shows only when we send.
-    The link ends if our kernel accepts none of the waiting bytes for ``silence_s``. It
-    also ends if the peer's host acknowledges no bytes for that long (TCP_USER_TIMEOUT).
+    The connection ends if our kernel accepts none of the waiting bytes for
+    ``silence_s``. It also ends if the peer's host acknowledges no bytes for that long
+    (TCP_USER_TIMEOUT).
     """
 
     def __init__(
@@ -60,14 +61,14 @@ class OutgoingLink(Connection):
         self._taken_at_s = 0.0
 
     def finish(self) -> None:
-        """End the link when everything queued has been sent."""
+        """End the connection once all queued frames have been sent."""
         if self.is_closing or self._transport is None:
             return
         self._flush()
         self.is_closing = True
         if self._timer is not None:
             self._timer.cancel()
-        # This timer ends the link if the peer does not read.
+        # This timer ends the connection if the peer does not read.
         self._timer = self._loop.call_later(self._limits.handshake_s, self._late)
         self._transport.close()
 
@@ -106,7 +107,7 @@ class OutgoingLink(Connection):
         self._on_down(self)
 
     def _look(self, due_at_s: float) -> None:
-        """End the link if the kernel has accepted no queued bytes for too long."""
+        """End the connection if the kernel has accepted no bytes for too long."""
         if self.is_closing or self._transport is None:
             return
         now_s = self._loop.time()

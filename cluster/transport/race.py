@@ -77,8 +77,8 @@ class Race:
        connections.
 
     ``ways()`` lists the credentials to try, such as a certificate and then the shared
-    key. If one fails, the next is tried at the same address. ``make(remote, way)``
-    returns the asyncio protocol for a new connection.
+    key. If one credential fails, the next is tried at the same address. ``make(remote,
+    way)`` returns the asyncio protocol for a new connection.
     """
 
     def __init__(
@@ -116,8 +116,8 @@ class Race:
     def problem(self) -> Trouble:
         """Why the peer was not reached.
 
-        If several attempts have failed, this prefers an attempt at which something
-        answered.
+        If several attempts have failed, prefer the failure of an attempt that got some
+        answer.
         """
         if not self._problems:
             return Trouble("it is not in our peer list, and has not sent its address")
@@ -235,9 +235,9 @@ class Race:
                 return False
             problem = await self._secure(attempt, sock, way)
             if problem is None:
-                # ``setback`` gets the failures of the earlier credentials only if we
-                # fell back to the shared key. If the peer refused our new certificate
-                # but accepts the old one, the module `trials` reports that instead.
+                # Set ``setback``, the reason why TLS failed, only if we fell back to
+                # the shared key. If the peer refused our new certificate but accepts
+                # the old one, the module `trials` reports that refusal.
                 is_by_key = way.context is None
                 self.setback = combined(troubles).text if is_by_key else ""
                 return True

@@ -14,7 +14,7 @@ class Reason(StrEnum):
     # The first bytes are not the start of our handshake protocol.
     GARBAGE = "garbage"
     OTHER_VERSION = "other_version"
-    # One side uses keys or TLS and the other does not.
+    # One side uses Raft keys or TLS, and the other does not.
     OTHER_SECURITY = "other_security"
     # Another process has our node id, or a peer's address leads to this replica.
     OWN_ID = "own_id"

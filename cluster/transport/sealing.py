@@ -33,11 +33,11 @@ class Opener(Protocol):
     overhead_bytes: int
 
     def open(self, sealed: bytes) -> bytes:
-        """Return the frame. Raises Forged; the link must then end."""
+        """Return the frame. Raises Forged; the connection must then end."""
 
 
 class Plain:
-    """Leaves frames unencrypted: for loopback, and for TLS, which encrypts itself."""
+    """Leaves frames unencrypted: for loopback, and for TLS, which encrypts them."""
 
     overhead_bytes = 0
 
@@ -53,8 +53,8 @@ class Plain:
 class AeadSealer:
     """Encrypts and authenticates the frames of one direction of a connection.
 
-    Invariant: each nonce is used once, since the key belongs to one direction of one
-    connection, and the counter only grows.
+    Invariant: each nonce is used once, since the session key belongs to one direction
+    of one connection, and the counter only grows.
     """
 
     def __init__(self, key: bytes) -> None:

@@ -1,4 +1,4 @@
-"""Settings of the links: ids, addresses, authentication, bounds."""
+"""Settings for connections between replicas: ids, addresses, security, limits."""
 
 import ssl
 from collections.abc import Mapping
@@ -43,8 +43,8 @@ class Tls:
 
     A certificate contains its node id, so no member can pose as another. The id is a
     DNS name in the subject alternative names, or the common name if there are no
-    alternative names. If there is an extended key usage, it must allow both server and
-    client.
+    alternative names. If the certificate has an extended key usage, that must allow
+    both server and client authentication.
     """
 
     cert_file: Path
@@ -61,9 +61,9 @@ class TlsAndKey:
     """Certificates, and a shared key for peers that have none.
 
     This lets replicas switch from the key to certificates, or back, one at a time.
-    Replicas prefer certificates. While they accept the key, a process that has the key
-    can pose as any member; delete the key file to prevent that. The module
-    `credentials` says what missing files mean.
+    Replicas prefer certificates. While they accept the shared key, any process that has
+    this key can pose as any member; delete the key file to prevent that. The module
+    `credentials` says what happens if a key or certificate file is missing.
     """
 
     tls: Tls
@@ -85,12 +85,12 @@ class Way:
 
 @dataclass(frozen=True, slots=True)
 class LinkLimits:
-    """Size limits and timeouts of the links."""
+    """Size limits and timeouts of the connections between replicas."""
 
-    # A longer frame ends the link as soon as its length is known.
+    # A longer frame ends the connection as soon as the frame's length is read.
     frame_bytes: int = 2 * MIB
     hello_bytes: int = 4 * KIB
-    # If more bytes than this wait to be sent to a peer, its link ends.
+    # If more bytes than this wait to be sent to a peer, the connection is closed.
     buffer_bytes: int = 16 * MIB
     # The most incoming connections that may be in their handshake at once. Further
     # connections are closed immediately.
@@ -99,12 +99,12 @@ class LinkLimits:
     # The connect timeout for each IP address; a host name may have several.
     connect_s: float = 2.0
     resolve_s: float = 2.0
-    # A link ends if it has received nothing for this long, or if the kernel has
+    # A connection ends if it has received nothing for this long, or if the kernel has
     # accepted none of its outgoing bytes for this long.
     silence_s: float = 4.0
     retry_min_s: float = 0.05
     retry_max_s: float = 1.0
-    # Once a link has been up for this long, the back-off for redialling is reset.
+    # Once a connection has been up for this long, the back-off for redialling is reset.
     lasted_s: float = 1.0
     # Connections that use the shared key are replaced by TLS connections one at a time,
     # with at least this pause in between.

@@ -1,4 +1,4 @@
-"""The links of one replica over TCP. Implements `cluster.ports.Links`.
+"""One replica's TCP connections to its peers. Implements `cluster.ports.Links`.
 
 1. Each replica dials each peer. It sends only on connections that it dialled, and
    receives only on those that it accepted. So two replicas have two independent
@@ -69,8 +69,8 @@ class TcpLinks:
         self._credentials = Credentials(
             config.security, config.node_id, self._credentials_read
         )
-        # The kinds of credentials (``certificate``, ``key``) that we accepted from
-        # peers when the files were last read.
+        # The kinds of credentials (``certificate``, ``key``) that peers may use,
+        # according to the last read of the credential files.
         self._in_force: tuple[str, ...] = ()
         self._trials = Trials(
             config.node_id,
@@ -182,8 +182,9 @@ class TcpLinks:
     def send(self, peer: str, frame: bytes) -> bool:
         """Queue a frame for ``peer``.
 
-        Returns False if there is no link, or if the link's buffer is full. A full
-        buffer also closes the link. Raises ValueError for a frame that is too long.
+        Returns False if there is no connection, or if its send buffer is full. A full
+        buffer also closes the connection. Raises ValueError for a frame that is too
+        long.
         """
         if len(frame) > self._config.limits.frame_bytes:
             raise ValueError(f"a frame of {len(frame)} bytes is too long")
@@ -250,7 +251,7 @@ class TcpLinks:
 
     @property
     def unchecked(self) -> str:
-        """Names the new certificate or key that no peer has accepted or refused yet."""
+        """The new credentials (certificate, key) that no peer has judged yet."""
         offered = self._credentials.offered
         return " and ".join(name for name in offered if not self._opinions.get(name))
 
@@ -267,7 +268,7 @@ class TcpLinks:
         return self._credentials.accepts()
 
     def secured_by(self) -> dict[str, str]:
-        """Map each connected peer to its link's credential: certificate or key."""
+        """Map each connected peer to the credential in use: certificate or key."""
         found = {peer: name_of(link.security) for peer, link in self._outgoing.items()}
         return found | {p: name_of(link.security) for p, link in self._readers.items()}
 
@@ -276,7 +277,7 @@ class TcpLinks:
         return {peer: link.remote for peer, link in self._readers.items()}
 
     def problems(self) -> dict[str, Trouble]:
-        """Map each peer to why it is unreachable now, or would refuse a new link."""
+        """Map each peer to why it is unreachable, or would refuse a new connection."""
         future = {p: t for p, t in self._trials.problems.items() if p in self._outgoing}
         now = {peer: d.problem for peer, d in self._dialers.items() if d.problem}
         return future | now

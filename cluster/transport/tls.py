@@ -121,7 +121,7 @@ def _context(protocol: int, tls: Tls, node_id: str) -> ssl.SSLContext:
     # file, such as intermediates, are not trusted on their own.
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST
     if protocol == ssl.PROTOCOL_TLS_SERVER:
-        # Session tickets are useless, as links are long-lived.
+        # Session tickets are useless, because the connections are long-lived.
         context.num_tickets = 0
         context.sslobject_class = AlertingObject
     _load(

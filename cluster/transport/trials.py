@@ -1,14 +1,14 @@
 """Tests whether each connected peer would accept a new connection.
 
-Links live for months, and outlast the certificate or key with which they began. Without
-these tests (trials), a wrong certificate or key would show only when a replica
+Connections live for months, and outlast the certificate or key with which they began.
+Without these tests (trials), a wrong certificate or key would show only when a replica
 restarts. That replica could not reconnect, and the restart of a second replica could
 then cost the quorum.
 
 A trial is a handshake up to the peer's first answer, which comes only if the peer has
 accepted our certificate or knows our key. (A completed TLS 1.3 handshake proves
 nothing, as the peer checks our certificate after the handshake has ended on our side.)
-Then the trial disconnects. Our established links with the peer are not affected.
+Then the trial disconnects. Our established connections with the peer are not affected.
 
 A changed certificate or key comes into use once a peer accepts it and no peer refuses
 it. A peer's refusal still counts while that peer is disconnected, for example during
@@ -59,7 +59,7 @@ class Trials:
     ``judged(name, accepted, refused)`` is called after each round that has tested new
     credentials. ``name`` is ``certificate`` or ``key``. ``accepted`` lists the peers
     that accept the new credential, and ``refused`` maps each peer that refuses it to
-    the reason. For a key, the reason is empty.
+    the reason. For a shared key, the reason is empty.
     """
 
     def __init__(
@@ -81,8 +81,8 @@ class Trials:
         self._judged = judged
         self._report = report
         self._changed = False
-        # Why peers refuse our new certificate or key. The outer key is ``certificate``
-        # or ``key``, and the inner key is the peer's id.
+        # Why peers refuse our new credentials. Maps the kind of credential
+        # (``certificate`` or ``key``) to a dict of the reasons by peer id.
         self._refusals: dict[str, dict[str, str]] = {}
         # Maps a peer to the reason why a new connection to it would fail.
         self.problems: dict[str, Trouble] = {}
@@ -112,8 +112,8 @@ class Trials:
                     self._credentials.read_again()
                 await self.round()
             except Exception as error:
-                # Established links do not depend on these test handshakes, so only log
-                # the error.
+                # Established connections do not depend on these test handshakes, so
+                # only log the error.
                 self._report("could not try new connections", {"reason": repr(error)})
             is_settled = not self.problems and not self._credentials.offered
             due_at_s = loop.time() + (limits.try_every_s if is_settled else retry_s)
@@ -178,12 +178,13 @@ class Trials:
     async def _try(
         self, peer: str, address: Address, ways: Sequence[Way]
     ) -> dict[Way, Trouble | None]:
-        """Test our credentials (``ways``) on one peer, and return the result of each.
+        """Test each of our credentials (``ways``) on one peer; return the results.
 
         A result is the reason for the refusal, or None if the peer accepts. There is no
         result if the peer did not answer, or does not support that kind of credentials.
         New credentials are always tested. Credentials that are already in use are
-        tested only if the peer has accepted none of the earlier ``ways``.
+        tested only if the peer has accepted none of the credentials before them in
+        ``ways``.
         """
         said: dict[Way, Trouble | None] = {}
         for way in ways:

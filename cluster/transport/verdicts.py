@@ -87,8 +87,8 @@ def combined(troubles: Collection[Trouble]) -> Trouble:
     """Combine the failures of the credentials that were tried for one connection.
 
     The codes describe at most one refused certificate. If both our certificate and the
-    peer's were refused, the codes describe the peer's, as we know exactly what is wrong
-    with that one.
+    peer's were refused, the codes describe the peer's certificate, because only for
+    that one do we know exactly what is wrong.
     """
     refusals = [one for one in troubles if one.certificate_problem]
     refusals.sort(key=lambda one: TroubleCode.OUR_CERTIFICATE in one.codes)

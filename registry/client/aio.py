@@ -92,9 +92,9 @@ class AsyncRegistry:
 
         - ``timeout_s``: the timeout of each call, including retries.
         - ``headers``: sent with each request, for example for a proxy.
-        - ``token``: default: the value of ``SERVICE_REGISTRY_TOKEN``, or the content of
-          the file that ``SERVICE_REGISTRY_TOKEN_FILE`` names. The file may change while
-          the client is used.
+        - ``token``: by default the value of ``SERVICE_REGISTRY_TOKEN``, or the content
+          of the file that ``SERVICE_REGISTRY_TOKEN_FILE`` names. The file may change
+          while the client is used.
         - ``tls``: for a client certificate. By default the client trusts the
           certificate authorities in the file that ``SERVICE_REGISTRY_CA_FILE`` names,
           or else the system's.
@@ -221,7 +221,7 @@ class AsyncRegistry:
         seconds to serve callers that still have an older list. An exception that leaves
         the block is reported as a crash.
 
-        - ``host``: default: the local address from which this machine reaches the
+        - ``host``: by default the local address from which this machine reaches the
           registry.
         - ``details``: see ``registry.client.presence.claim.Details``.
 

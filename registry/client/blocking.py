@@ -102,7 +102,7 @@ class _Blocking[**P, T]:
 
 
 class Registry:
-    """A client of the service registry that needs no asyncio.
+    """A client of the service registry, for programs without asyncio.
 
     It may be used from many threads. After a fork, the child gets a client of its own,
     and the registrations remain those of the parent.
@@ -115,7 +115,8 @@ class Registry:
     """
 
     # Set at the first use in each process, not in ``__init__``. The LoopThread creates
-    # threading locks, and gevent may monkey-patch these only after ``__init__``.
+    # threading locks, and gevent may not have monkey-patched ``threading`` yet when
+    # ``__init__`` runs.
     _thread: LoopThread
 
     def __init__(
@@ -360,10 +361,10 @@ class Registry:
 
 
 class BlockingView:
-    """A view of a service that needs no asyncio; see View.
+    """A view of a service, for programs without asyncio; see View.
 
-    ``for change in view`` waits for changes. It also works in a forked child, where the
-    first use reads the service again.
+    ``for change in view`` waits for changes. The view also works in a forked child.
+    There, its first use reads the service from the registry again.
     """
 
     def __init__(

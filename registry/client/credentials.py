@@ -20,7 +20,8 @@ from registry.support.wording.redaction import redact_path
 # The most bytes that are read from a token file. It holds only one token and white
 # space, so a larger file is not a token file.
 MAX_FILE_BYTES = 16 * 1024
-# How long a token file may take to get a new secret after the old secret has expired.
+# After the secret in a token file has expired, how long it may take until the file has
+# a new secret.
 NEW_SECRET_S = 10.0
 TOKEN_SETTING = "SERVICE_REGISTRY_TOKEN"
 FILE_SETTING = "SERVICE_REGISTRY_TOKEN_FILE"
@@ -101,9 +102,9 @@ class Authorization:
     service runs.
 
     If any address is https, the token is not sent over http, except to addresses that
-    got it before the https address was added. During a migration from http to https, a
-    client lists both kinds of address. Without this rule, an attacker could block https
-    to make the client send its token in plain text.
+    got the token before the https address was added. This rule protects a client that
+    lists both kinds of address while it migrates from http to https. Otherwise an
+    attacker could block https to make the client send its token in plain text.
     """
 
     def __init__(
@@ -128,9 +129,9 @@ class Authorization:
                 raise
             self._last = former._last
         self._is_for_https = any(url.lower().startswith(_SAFE) for url in urls)
-        # The http addresses from the first configuration. These addresses have already
-        # received the token. So they keep getting it if an https address is added
-        # later, as withholding it would protect nothing.
+        # The http addresses that were configured at the start. They have already
+        # received the token, so withholding it would protect nothing. They therefore
+        # keep getting it even if an https address is added later.
         plain = () if self._is_for_https else tuple(self.urls)
         self._first_plain: tuple[str, ...] = former._first_plain if former else plain
 

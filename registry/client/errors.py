@@ -16,8 +16,8 @@
 The middle column is ``retry_safe``: yes means that repeating the call is harmless and
 may help. A write that ends with ``Unavailable`` may have taken effect. All writes of
 this library have the same effect however often they are sent, with one exception: a
-report without the id of a pick would count twice. If such a report may have arrived,
-its error has ``retry_safe = False``.
+report of a call would count twice, unless it has the id of a tracked pick. If a report
+without that id may have arrived, its error has ``retry_safe = False``.
 """
 
 from urllib.parse import urlsplit

@@ -8,8 +8,8 @@ program that the command starts does not inherit the command's token.
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-# Maps each variable to the name of its option and the option's file. The file is empty
-# if none was given.
+# Maps each environment variable to the name of the option that overrides it, and to the
+# path given with that option. The path is empty if none was given.
 _options: dict[str, tuple[str, str]] = {}
 
 

@@ -58,9 +58,10 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True, metaclass=_AcceptsSche
     metadata: dict[str, MetadataValue] = {}
     health_endpoint: str = ""
     registered_at: str = ""
-    # Empty in a view, as the registry does not push heartbeats.
+    # Empty for instances from a view (``watch``), because the registry does not push
+    # heartbeats.
     last_heartbeat: str = ""
-    # Why the instance has this status; empty in a view.
+    # Why the instance has this status; empty for instances from a view (``watch``).
     cause: str = ""
     # The linked (federated) datacenter in which the instance runs; empty if it is
     # local.
@@ -74,8 +75,8 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True, metaclass=_AcceptsSche
 
     def __post_init__(self) -> None:
         # Clear ``_scheme`` if the other fields imply the same scheme. Otherwise equal
-        # instances could compare as different, and a copy with another port would keep
-        # the old port's scheme.
+        # instances could compare as different, and replacing an instance's port would
+        # keep the old port's scheme.
         said = self._scheme
         if said and said == scheme_at(self.port, self.metadata, self.health_endpoint):
             msgspec.structs.force_setattr(self, "_scheme", "")
@@ -94,7 +95,8 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True, metaclass=_AcceptsSche
         """
         return self.address.removesuffix(":0")
 
-    # Type checkers see a field, so that they accept ``scheme`` in the constructor.
+    # For type checkers, ``scheme`` is declared as a field, so that they accept it in
+    # the constructor.
     if TYPE_CHECKING:
         scheme: str = ""
     else:
@@ -160,6 +162,6 @@ class ServiceSummary(msgspec.Struct, frozen=True, kw_only=True):
     instances: int
     healthy: int
     # If this service is blocked, the name of the service that callers get instead;
-    # otherwise empty. A service is blocked if another token's service had its name
-    # first: for example, `shop` blocks a later `Shop` or `shop:80`.
+    # otherwise empty. A service is blocked if a service of another token had a
+    # conflicting name first. For example, `shop` blocks a later `Shop` or `shop:80`.
     barred_by: str = ""

@@ -12,8 +12,8 @@ from registry.selection.defaults import USUAL, Defaults
 from registry.state.catalog.policies.policy import DEFAULT, BreakerSettings, Policy
 from registry.support.names.leader_tag import without_leader_tag
 
-# The instance fields that a view keeps. Events lack the other fields, and reads and
-# events must give equal lists.
+# The instance fields that a view keeps. Events lack the other fields, and a list from a
+# read must equal the list that is built from events.
 _LASTING = [
     n for n in Instance.__struct_fields__ if n not in ("last_heartbeat", "cause")
 ]
@@ -28,8 +28,8 @@ class Entry(msgspec.Struct, frozen=True):
     instance: Instance
     listed: bool = True
     breaker: str = ""
-    # Further instances at the same address, as Consul's and Eureka's clients can
-    # register several ids there. A route or a tag may select one of them.
+    # Further instances at the same address. Clients of Consul and Eureka can register
+    # several ids at one address. A route or a tag may select one of these instances.
     others: tuple[Instance, ...] = ()
     # True if an instance at this address got the tag ``leader`` by winning an election.
     is_elected: bool = False
@@ -72,12 +72,12 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
     """The data of the event ``policy``."""
 
     policy: Policy | None = None
-    # For how many milliseconds each instance in slow start has been available.
+    # Maps each instance in slow start to the milliseconds since it became available.
     starting: dict[str, float] = {}
     vacated: frozenset[tuple[str, int]] = frozenset()
     # The following policy fields are sent outside ``policy``, and ``whole`` merges them
-    # into the policy. ``breaker`` has only the HTTP statuses that count as errors or
-    # are ignored, while ``breaker_settings`` has all settings of the breakers. Replicas
+    # into the policy. ``breaker`` says only which HTTP statuses count as errors, and
+    # which are ignored. ``breaker_settings`` has all settings of the breakers. Replicas
     # before 0.6.0 do not send ``breaker_settings``, ``timeout_ms`` or ``explicit``.
     breaker: BreakerSettings = DEFAULT.breaker
     breaker_settings: BreakerSettings | None = None
@@ -108,7 +108,10 @@ class Listing(msgspec.Struct, frozen=True):
     def of(
         cls, instances: Iterable[Instance], index: int = 0, elected: Sequence[str] = ()
     ) -> Self:
-        """Return a listing without a policy. ``elected`` holds the leader's id."""
+        """Return a listing without a policy.
+
+        ``elected`` holds the id of the service's leader.
+        """
         each = map(_lasting, instances)
         return cls([Entry(i, is_elected=i.service_id in elected) for i in each], index)
 
@@ -128,8 +131,8 @@ class Routing(msgspec.Struct, frozen=True):
 
     policy: Policy
     entries: Sequence[Entry]
-    # The monotonic time at which each instance became available, by ``host:port``. Slow
-    # start counts from that time.
+    # The time (on the monotonic clock) at which each instance became available, by
+    # ``host:port``. An instance's slow start is measured from that time.
     since_s: Mapping[str, float] = {}
     # The addresses where an instance of this service was lost, or where a drained
     # instance has ended. A failover must not send calls to these addresses; see

@@ -48,8 +48,8 @@ class LoopThread:
         self._clients: set[AsyncRegistry] = set()
         self._running: tuple[asyncio.AbstractEventLoop, threading.Thread] | None = None
         self._lookups = Lookups()
-        # True if uWSGI lets the loop's thread run only while a caller waits for it. The
-        # lists in memory may then be out of date.
+        # True if uWSGI lets the loop's thread run only while a caller waits for that
+        # thread. The instance lists in memory may then be out of date.
         self.may_stand_still = uwsgi.stops_threads()
         self._may_pause = may_pause
         self._waiting = 0
@@ -58,7 +58,7 @@ class LoopThread:
         self._resume: Callable[[], None] | None = None
 
     def add(self, client: AsyncRegistry) -> asyncio.AbstractEventLoop:
-        """Add a client, and return the loop; the caller must ``close`` it later."""
+        """Add a client, and return the loop. Call ``close`` for that client later."""
         with self._lock:
             if self._running is None:
                 loop, self._lookups = new_event_loop(), Lookups()
@@ -155,16 +155,16 @@ class LoopThread:
 
 shared = PerProcess(LoopThread)
 # Under uWSGI, a child process normally sends a registration's heartbeats; see
-# ``Deputy``. If that process cannot start, this loop thread sends them, and is never
-# paused. That is rarely a problem: the thread is idle between heartbeats, so uWSGI
-# seldom forks while it is working.
+# ``Deputy``. If that process cannot start, this loop thread sends them, so it cannot be
+# paused for uWSGI's forks. That is rarely a problem: the thread is idle between
+# heartbeats, so a fork seldom happens while the thread is working.
 never_paused = PerProcess(lambda: LoopThread(may_pause=False))
 atexit.register(lambda: shared().end())
 atexit.register(lambda: never_paused().end())
 
 
 def close_later(client: AsyncRegistry) -> None:
-    """Close a garbage collected client, if it belongs to this process."""
+    """Close a client that was garbage collected, if it belongs to this process."""
     shared().close_later(client)
 
 

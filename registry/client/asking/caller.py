@@ -1,8 +1,8 @@
 """The name that a client sends, so that the registry can show who calls a service.
 
-Many programs register with one client and call with another, so this module has global
-state: the open clients of the process. A forked child keeps the entries of its parent,
-as a worker belongs to the same service as its parent.
+Many programs register with one client and call with another, so this module keeps a
+global record of the process's open clients. A forked child keeps its parent's record,
+because a worker belongs to the same service as its parent.
 """
 
 import os
@@ -54,7 +54,7 @@ def failing_over(fails_over: bool) -> Iterator[None]:
 
 
 def policies_header() -> dict[str, str]:
-    """Return the header that says that this client follows failover policies.
+    """Return the header for "this client applies failover policies itself".
 
     The result is empty outside a ``failing_over(True)`` block.
     """
@@ -80,8 +80,8 @@ class CallerName:
         # The first service that the client keeps registered.
         self._kept = ""
         # The service that the client has registered with ``register``; None if there is
-        # none. It is empty if the client has registered several services: such a client
-        # registers other programs, so none of the names is its own.
+        # none. It is "" if the client has registered several services. The client is
+        # then registering other programs, so none of the names is its own.
         self._single: str | None = None
         self._pid = os.getpid()
         self.name = self._best_name()

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from registry.client.asking.replicas import Replicas
 from registry.client.background import in_background
 
-# The bounds of the pause before each probe.
+# The shortest and the longest pause before a probe of the home replica.
 PAUSE_S = (15.0, 45.0)
 
 

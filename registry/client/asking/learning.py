@@ -33,14 +33,14 @@ from registry.client.background import in_background
 from registry.support.names.member_list import MEMBERS_HEADER, tag_of
 
 LEARN_SETTING = "SERVICE_REGISTRY_LEARN_REPLICAS"
-# The bounds of the pause between two rounds of probes of the replicas' addresses. The
-# shortest pause applies while the client's requests fail although some address still
-# responds to probes.
+# The shortest and the longest pause between two rounds of probing the replicas'
+# addresses. The shortest pause applies if the client's requests are failing while some
+# address still responds to probes.
 SHORTEST_PAUSE_S = 2.0
 LONGEST_PAUSE_S = 5.0
-# After a member list has arrived, requests do not ask for another for this long.
-# Replicas behind a load balancer may disagree for a while, and a response with the list
-# costs a replica more.
+# After a member list has arrived, the client waits this long before its requests ask
+# for the list again. Replicas behind a load balancer may disagree on the list for a
+# while, and sending the list is extra work for a replica.
 QUIET_S = 1.0
 
 _log = logging.getLogger("registry.client")
@@ -62,10 +62,10 @@ class Memory(Protocol):
     """Keeps the cluster's id and its members' addresses for the next start."""
 
     def remember(self, cluster_id: str, members: Sequence[str]) -> None:
-        """Store the id and the members that a replica sent; there may be no members."""
+        """Store the cluster id and members from a replica; ``members`` may be empty."""
 
     async def recall(self) -> tuple[str, Sequence[str]]:
-        """Return the newest id and members that are known; both may be empty."""
+        """Return the last known cluster id and members; both may be empty."""
 
 
 class _Grade(IntEnum):
@@ -118,7 +118,7 @@ class Learning:
         return url in self._replicas.urls
 
     def header(self, url: str, *, is_stream: bool) -> dict[str, str]:
-        """Return the header that asks a replica to send its member list if it is new.
+        """Return the header that asks a replica for the member list if that changed.
 
         Raises NotInUse for a learned address that may no longer be used.
         """

@@ -1,8 +1,9 @@
 """Tells the registry that the client needed a service, and found no instance.
 
 Such a failed lookup is called a miss. The registry cannot see lookups that the client
-answers from its in-memory list. So the client repeats the lookup as a read, which needs
-no extra permission and does no harm if an instance is back.
+answers from its in-memory list. So the client repeats the lookup as a read request to
+the registry. That request needs no extra permission, and does no harm if the service
+has an instance again.
 """
 
 import asyncio
@@ -14,13 +15,13 @@ from registry.client.asking.queries import service_path
 from registry.client.background import in_background
 from registry.client.errors import RegistryError
 
-# The wait before each read that reports a failed lookup. These reads spend the retry
-# budget, and the wait leaves most of that budget to other requests. The wait also gives
-# a program that is just starting time to register, so that the read carries the name of
-# the program's service as its caller.
+# The client reports a failed lookup by sending a read to the registry, and waits this
+# long before each such read. These reads spend the retry budget, and the wait leaves
+# most of that budget to other requests. The wait also gives a starting program time to
+# register, so that the read can name the program's service as the caller.
 BEFORE_READ_S = 0.5
-# The pause after each batch of reports. A batch has one read for each service that had
-# no instance.
+# The pause after each batch of reports. A batch has one read request for each service
+# that had no instance.
 PAUSE_S = 5.0
 MAX_PENDING = 1_000
 # Timeout of the last reads, when the client closes.

@@ -29,7 +29,7 @@ def service_path(
     metadata: Mapping[str, MetadataValue] | None = None,
     status: str = "",
 ) -> str:
-    """Return the path that lists the instances of a service.
+    """Return the URL path that lists the instances of a service.
 
     >>> service_path("billing", zone="b", tag=["eu", "new"], metadata={"gpu": True})
     '/services/billing?zone=b&tag=eu&tag=new&metadata.gpu=true'
@@ -43,8 +43,8 @@ class RouteOptions(TypedDict, total=False):
 
     # A load balancing strategy to use instead of the service's own.
     policy: str
-    # The routing key, such as a user id. Calls with the same key stay on one side of a
-    # traffic split, and with ``consistent_hash`` at one instance.
+    # The routing key, such as a user id. Calls with the same routing key go to the same
+    # side of a traffic split. With ``consistent_hash``, they go to the same instance.
     key: str
     # The caller's zone.
     zone: str
@@ -62,7 +62,7 @@ class RouteOptions(TypedDict, total=False):
 
 
 def route_path(name: str, **wanted: Unpack[RouteOptions]) -> str:
-    """Return the path that picks an instance.
+    """Return the URL path that asks the registry to pick an instance.
 
     >>> route_path("billing", key="user 7", attributes={"header.x-canary": "1"})
     '/route/billing?key=user+7&attr.header.x-canary=1'
@@ -99,7 +99,7 @@ def _path(
     options: Mapping[str, str],
     conditions: Sequence[tuple[str, str]],
 ) -> str:
-    """Build the path. Empty values are dropped from ``options``, not ``conditions``.
+    """Build the URL path. Empty options are dropped, but empty conditions are kept.
 
     Raises InvalidRequest for an empty name, because the path would then list all
     services.

@@ -4,11 +4,11 @@
        |                                                                    |
        +----------------- responds: the backoff is reset -------------------+
 
-A client stays with one replica, because an open connection is cheap, and one replica
-never returns older data than it did before. Each client starts at a random replica,
-called its home. After a failover, `homing.py` brings the client back there. The pauses
-have jitter, so that clients that lost a replica at the same time do not return at the
-same time.
+A client stays with one replica, because an open connection is cheap, and because the
+data from a single replica never goes back in time. Each client starts at a random
+replica, called its home. After a failover, `homing.py` brings the client back there.
+The pauses have jitter, so that clients that lost a replica at the same time do not
+return at the same time.
 
 An overloaded replica rejects the most expensive kind of request first (``services``,
 ``events``, ``heartbeat`` ...). The client backs off only from the rejected kind. If it
@@ -40,17 +40,17 @@ LONGEST_DROPPED_S = 4.0
 # its load.
 FIRST_BUSY_S = 1.0
 LONGEST_BUSY_S = 15.0
-# For this long, a replica that has timed out or has no leader is tried after the
-# others.
+# After a replica has timed out or reported no leader, the client prefers the other
+# replicas for this long.
 STALE_S = 30.0
 LOOK_AHEAD_EVERY_S = 1.0
-# The client avoids its home replica for AVOIDED_S in two cases: the replica reports
-# that it is busy, or the client has to fail over within SETTLING_S of moving back
-# there. Another replica is the home meanwhile.
+# The client avoids its home replica for AVOIDED_S in two cases. Either the replica
+# reports that it is busy, or the client has moved back to it and must fail over again
+# within SETTLING_S. During that time, another replica is the home.
 AVOIDED_S, SETTLING_S = 600.0, 10.0
-# For this long after the client changes replica, reads ask for the newest index that
-# the client has seen. A replica that lags by more than this time is not ready, and gets
-# no clients.
+# For this long after the client switches to another replica, its reads ask for the
+# newest index that it has seen. That is long enough: a replica with a larger lag is not
+# ready, and gets no clients.
 MOVED_S = 10.0
 
 
@@ -66,7 +66,7 @@ class Replicas:
     """The replicas of one registry, by address.
 
     Invariant: ``_at`` is the position in ``urls`` of the replica that is used next,
-    whether it is paused or not.
+    even if the client is backing off from that replica.
     """
 
     def __init__(self, urls: Sequence[str], random: Callable[[], float]) -> None:
@@ -87,9 +87,9 @@ class Replicas:
         # list of addresses.
         self._lot = random()
         self._at = int(self._lot * len(self.urls))
-        # The replica at which the client has settled: it gets all requests and streams.
-        # After a failover this is empty, until the client has moved back to its home
-        # replica.
+        # The replica at which the client has settled. That replica gets all requests
+        # and streams. After a failover this is empty, until the client has moved back
+        # to its home replica.
         self.settled = self.urls[self._at]
         self._settled_s = -math.inf
         # When the client last changed replica for a reason other than a failure.
@@ -183,9 +183,9 @@ class Replicas:
         """Return the replicas to probe when the replica at ``url`` is slow.
 
         These are the replicas that follow ``url`` in the list. Together with ``url``
-        they make up half of the list, rounded down: with five replicas, one more is
-        probed. If more replicas than that hang, the cluster has lost its majority
-        anyway.
+        they make up half of the list, rounded down. With five replicas, for example,
+        one replica besides ``url`` is probed. If more than half of the replicas hang,
+        the cluster has lost its majority anyway.
         """
         if url not in self.urls or now_s < self._next_look_s:
             return ()
@@ -305,8 +305,9 @@ class OwnWrites:
     def renewed(self, index: int, *, before: int) -> None:
         """Lower ``min_index`` if a heartbeat's response has an index below ``before``.
 
-        ``before`` is ``min_index`` when the heartbeat was sent. A lower index means
-        that the cluster has lost its data and restarted with an empty log.
+        ``before`` is the value that ``min_index`` had when the heartbeat was sent. A
+        lower index means that the cluster has lost its data and restarted with an empty
+        log.
         """
         if 0 < index < before:
             self.min_index = index

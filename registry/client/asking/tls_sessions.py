@@ -14,14 +14,14 @@ import aiohttp
 from registry.client.asking.addresses import MAX_REPLICAS
 from registry.support.bounded_map import BoundedMap
 
-# How often a full handshake is forced. A resumed session does not verify the
-# certificate again, and yields a new session. So without this limit, a certificate that
-# has expired would be accepted forever.
+# How often a full handshake is forced. Resuming a session does not verify the
+# certificate again, and yields a new session that can also be resumed. So without this
+# limit, an expired certificate would be accepted forever.
 VERIFY_EVERY_S = 3_600.0
 
 
 class _Resuming:
-    """Resumes the TLS session with one address, using the settings of ``context``."""
+    """Resumes TLS sessions with one address, using the settings of ``context``."""
 
     context: ssl.SSLContext
     _last: ssl.SSLObject | None = None
@@ -62,8 +62,8 @@ class TlsSessions:
         if isinstance(self._context, bool):
             return self._context
         # gevent may replace the class ``ssl.SSLContext`` at any time. aiohttp verifies
-        # no certificate if it gets an instance of the old class, so such a cached
-        # context is created again.
+        # no certificate if it gets an instance of the old class. So if the cached
+        # context is of the old class, create a new one.
         if not isinstance(self._by_url.get(url), ssl.SSLContext):
             resuming = _resuming(ssl.SSLContext)(ssl.PROTOCOL_TLS_CLIENT)
             resuming.context = self._context

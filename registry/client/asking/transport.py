@@ -40,7 +40,7 @@ MAX_CONNECTIONS = 64
 # no request uses a connection that is just being closed.
 IDLE_S = 60.0
 # A pooled connection is closed once the replica's host has been silent for this long.
-# That is about the time of two tries that time out, so a request's third try gets no
+# Two tries that time out take about this long, so a request's third try does not get a
 # dead connection from the pool.
 POOLED_DEAD_S = 6
 _DNS_S = 10
@@ -278,8 +278,8 @@ class HttpTransport:
         if (learning := self._learning) is not None:
             members = learning.header(url, is_stream=is_stream)
             if learning.is_on and not (self._verifies or learning.is_given(url)):
-                # The program has received a token since it created this client. Do not
-                # send that token to an address whose host name TLS does not verify.
+                # The program got its token only after it had created this client. Do
+                # not send that token to an address whose host name TLS does not verify.
                 token = {}
         return {**token, **name, **members, **policies_header(), **self._headers}
 
@@ -405,8 +405,8 @@ class WarningLog:
             if text in self._logged:
                 continue
             self._logged.put(text, None)
-            # Log only the first segment: the rest of the path can be an id, which does
-            # not help the reader.
+            # Log only the first segment of the path. The rest may be an id, which does
+            # not help in the log.
             place = "/".join(path.partition("?")[0].split("/")[:2])
             _log.warning("The registry warns about %s %s: %s", method, place, text)
 
@@ -418,4 +418,5 @@ def _at_the_end(body: bytes) -> list[str]:
     try:
         return decode(b"{" + body[at:], _Warned).warnings
     except UNREADABLE:
-        return []  # The match was a field of a nested object in the response.
+        # The text that we found belongs to a nested object, not to the response itself.
+        return []

@@ -61,7 +61,8 @@ def checked(options: Options) -> Options:
 def lookup_limit_s(connect_s: float | None, answer_s: float | None) -> float:
     """Return how long a request with these timeouts may wait for the registry.
 
-    The result is the longer of the two timeouts, as a lookup takes several round trips.
+    The result is the longer of the two timeouts, because a lookup takes several round
+    trips.
     """
     return max(connect_s or 0, answer_s or 0) or math.inf
 
@@ -234,8 +235,8 @@ class Attempts:
         shared_s = _left(self._answer_s, self._waited_s)
         if shared_s is None or not self._withdraw():
             return left_s
-        # The withdrawal above only tested whether the retry budget has a retry left.
-        # Put that retry back; deposits are in percent of one retry.
+        # The call to ``_withdraw`` only tested whether the retry budget has a retry
+        # left, so put that retry back. A deposit of 100 (percent) is one retry.
         self._view.retry_budget.deposit(100)
         return (left_s or shared_s) / tries
 

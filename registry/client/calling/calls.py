@@ -4,8 +4,8 @@ The client watches the instance list of each service that it has called, so even
 service that is rarely called can be reached while the registry is down. Watching does
 not record the client as a caller of the service. Otherwise, when a job has finished and
 its instances are gone, the registry would think that a caller still needs that service.
-The registry learns of real calls from the first read, from reports, and from
-``Misses``.
+The registry learns of real calls from the client's first read of the service, from its
+reports of calls, and from its reports of failed lookups (``Misses``).
 """
 
 import asyncio
@@ -62,7 +62,8 @@ from registry.support.names.addresses import NO_INSTANCE
 from registry.support.names.remote_names import datacenter_of
 
 # A call is late after LATE_S without a response. The client then reads the service's
-# list again, as the instance may have moved. It looks for late calls every LOOK_EACH_S.
+# instance list again, because the instance may have moved. The client looks for late
+# calls every LOOK_EACH_S.
 LATE_S, LOOK_EACH_S = 1.0, 0.5
 # The maximum number of watched services. Each called service is watched. At this limit,
 # the least recently used view is closed.
@@ -74,9 +75,9 @@ MAX_LOOKUPS = 12
 # applies if the client watches that service, and UNKNOWN_AGAIN_S if it does not.
 LOOK_AGAIN_S, UNKNOWN_AGAIN_S = 5.0, 1.0
 # A URL may have lost the letter case of a name. So even if a service of that name is
-# already watched, a call first asks the registry for other spellings (`Shop` for
-# `shop`). The call waits for the result for at most SPELLING_S, or for EMPTY_SPELLING_S
-# if the watched service has no instances.
+# already watched, a call first asks the registry for other spellings (such as `Shop`
+# for `shop`). The call waits at most SPELLING_S for the result. If the watched service
+# has no instances, it waits only EMPTY_SPELLING_S.
 SPELLING_S, EMPTY_SPELLING_S = 1.0, 0.2
 NOT_PERMITTED = 403
 CASE_NOTE = (
@@ -189,8 +190,9 @@ class Calls:
     async def find(self, wanted: UrlName, wait_s: float = math.inf) -> View:
         """Return the view of the service that a URL names.
 
-        Raises Refused, which may be NoInstance. Raises Unavailable after ``wait_s`` or
-        the client's timeout. After ``wait_s`` the lookup continues, for later calls.
+        Raises Refused, which may be NoInstance. Raises Unavailable when ``wait_s`` or
+        the client's timeout has passed. If only ``wait_s`` has passed, the lookup
+        continues in the background, so that later calls can use its result.
         """
         if view := self.found(wanted):
             return view
@@ -222,7 +224,7 @@ class Calls:
         return view if time.monotonic() < again_s else None
 
     async def close(self) -> None:
-        """Forget all views. Closing them is left to the feed that updates them."""
+        """Forget all views. The event feed that updates the views also closes them."""
         self._views.clear()
         if self._timer is not None:
             self._timer.cancel()
@@ -299,9 +301,10 @@ class Calls:
 
         After ``HANGS_S``, the statistics that compare a service's versions count the
         call as given up. If the call succeeds later, they do not count that success.
-        Otherwise long polls would distort the comparison. An old version's long polls
-        would already be ending with successes while a new canary's were all still
-        waiting, so the canary would look worse. A late failure is still counted.
+        Otherwise long polls would distort the comparison: the long polls to an old
+        version would already be succeeding, while those to a new canary would all still
+        be waiting. The canary would then look worse. If the call fails later, that
+        failure is still counted.
         """
         limit_s = self._reporter.overdue_s.get(call.service, 0.0)
         name = name_of(call.instance)
@@ -367,15 +370,19 @@ class Calls:
         self._refused.put(wanted, (error, time.monotonic() + for_s))
 
     async def _view_of(self, wanted: UrlName, *, is_repeated: bool) -> View:
-        """Look up a name. Ignore a port in the URL, unless it is part of the name."""
+        """Look up the service in a URL, and return its view.
+
+        A trailing ``:8080`` is first tried as part of the name, and then ignored as a
+        port.
+        """
         try:
             is_plain = wanted.is_exact and not wanted.has_port
             if is_plain and await self._has_instances(wanted.name):
                 return await self.view(wanted.name)
             name = await self._registered_name(wanted)
-            # If a name was not found before and is requested again, it is probably a
-            # stopped service rather than a typo. So let the registry record this client
-            # as its caller.
+            # If a name was not found before and is requested again, it probably belongs
+            # to a stopped service, and is no typo. So let the registry record this
+            # client as a caller of that service.
             if self._has_room(name) or await self._source.exists(
                 name, is_noted=is_repeated
             ):
@@ -396,9 +403,9 @@ class Calls:
         return empty < self.max_empty_views and len(self._views) < MAX_VIEWS
 
     async def _has_instances(self, name: str) -> bool:
-        """True if a service with this name, which may be a typo, has instances.
+        """True if a service with this name has instances. The name may be a typo.
 
-        The registry does not record this client as a caller because of this lookup.
+        This lookup does not make the registry record this client as a caller.
         """
         view = self._views.get(name)
         return bool(view.instances if view else await self._source.peek(name))
@@ -414,7 +421,7 @@ class Calls:
         try:
             found = await alike(wanted.name, read)
         except Refused, Unavailable:
-            # A token that is limited to some services may not list all names.
+            # A token that is limited to some services is not allowed to list all names.
             return wanted.name
         names = list(dict.fromkeys(meant[name] or name for name in found))
         if wanted.has_port and not names:
@@ -422,7 +429,7 @@ class Calls:
         return choose(wanted, names)
 
     async def refresh(self, view: View) -> None:
-        """Read a view's service and its failover services from the registry again.
+        """Reread a view's service, and its failover services, from the registry.
 
         The view may also be one that ``watch`` has returned.
         """
@@ -600,5 +607,5 @@ def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
         return SUCCESS if meaning == "client_error" else CANCELLED
     if outcome in (NOT_CONNECTED, RESET, "timeout"):
         return outcome
-    # Report "error", which blames the whole service, only for a 5xx response.
+    # The outcome "error" blames the whole service, so use it only for a 5xx response.
     return "error" if call.status >= 500 else RESET

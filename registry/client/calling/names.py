@@ -2,8 +2,8 @@
 
 HTTP libraries write host names in lower case, so ``registry://OrderService/`` arrives
 as ``orderservice``. Service names are case-sensitive. A registry can have 100,000
-names, which it keeps sorted. So the search reads only those pages of the sorted list
-that can contain a spelling of the name:
+names, which it keeps sorted. So the search reads only those parts of the sorted list
+(pages of the paginated response) that can contain a spelling of the name:
 
     ORDERSERVICE ... OrderService ... oRDERSERVICE ... orderservice
     |<- one page ->|                 |<- one page ->|
@@ -22,14 +22,14 @@ from registry.client.errors import InvalidRequest
 from registry.state.catalog.limits import NAME_PATTERN, NAME_RULE
 from registry.support.names.remote_names import SUFFIX_PATTERN, is_remote
 
-# The search for a name's spellings reads at most MAX_PAGES pages of PAGE service names.
-# It usually needs two: one for the spellings that begin with a capital, and one for
-# those that begin with a lower-case letter.
+# The search for a name's spellings makes at most MAX_PAGES paginated requests, for PAGE
+# service names each. It usually needs two: one for the spellings that begin with a
+# capital, and one for those that begin with a lower-case letter.
 PAGE, MAX_PAGES = 100, 20
 _QUOTED = re.compile("%[0-9A-Fa-f]{2}")
 
-# Reads a page of service names. Takes the name after which the page starts, and the
-# page size. Returns the names, and whether there are more.
+# Makes one paginated request for service names. Takes the name after which to start,
+# and how many names to read. Returns the names, and whether there are more.
 ReadNames = Callable[[str, int], Awaitable[tuple[list[str], bool]]]
 
 
@@ -43,7 +43,7 @@ class UrlName:
     # True if the name ends in a colon and digits, such as ``:8080``. That ending may be
     # a port, or a part of the name.
     has_port: bool = field(default=False, repr=False)
-    # Tags do not change which service is meant, so they are not part of the cache key.
+    # Tags do not change which service is meant, so cache lookups ignore them.
     tags: tuple[str, ...] = field(default=(), repr=False, compare=False)
     # Advice for the error message if there is no such service.
     hint: str = field(default="", repr=False, compare=False)
@@ -137,7 +137,7 @@ async def alike(name: str, read: ReadNames) -> list[str]:
 
 
 def _before(name: str) -> str:
-    """Return a string that sorts just before ``name``, for use as a page cursor."""
+    """Return a string that sorts just before ``name``, as a pagination cursor."""
     return f"{name[:-1]}{chr(ord(name[-1]) - 1)}~"[:255]
 
 

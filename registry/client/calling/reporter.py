@@ -6,7 +6,7 @@ is not sent again, as its calls would be counted twice.
 If every error were reported promptly, the registry would learn of a new instance's
 errors seconds before it learned of that instance's successes. With many callers, an
 error rate of 15 % would look like 50 %. So a single error waits for the regular report,
-unless the previous report included that instance.
+unless the previous report already included that instance.
 
 To reduce its load, a busy replica may allow the client to report a service's fast,
 successful calls later than usual. This is called a *deferral*. A deferral ends early
@@ -53,13 +53,14 @@ from registry.support.names.addresses import NO_INSTANCE
 # A report is due SUCCESS_S after the first unreported call, or FAILURE_S after a call
 # to an instance has failed.
 FAILURE_S = 0.25
-# An event about a service ends that service's deferral at all callers at once. So each
-# caller delays its report by a random time of up to SPREAD_S. Even with the delay of
-# the event stream, the report is then sent within SUCCESS_S.
+# An event about a service makes all callers end their deferrals for that service at the
+# same moment. So each caller delays its report by a random time of up to SPREAD_S. Even
+# with the delay of the event stream, the report is then sent within SUCCESS_S.
 SPREAD_S = 3.0
 # The replica that responds to a report may lag this far behind the replica that sends
-# the event stream. So the client ignores an offered deferral if an event about the
-# service arrived after the report was sent, or less than BEHIND_S before.
+# the event stream. So the client ignores a deferral that the response offers if there
+# was a recent event about the service: one that arrived after the report was sent, or
+# less than BEHIND_S before that.
 BEHIND_S = 1.0
 # If calls to more instances than this are unreported, the report is due after FAILURE_S
 # instead of SUCCESS_S.
@@ -74,9 +75,9 @@ MAX_ENTRIES, MAX_BODY_BYTES = 1_000, 128 * 1024
 # many instances (up to MAX_INSTANCES), they get fewer each, so that the total stays
 # within MAX_SAMPLES.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
-# In a deferred report, the instances of a service share only DEFERRED_SAMPLES latency
-# samples, as each sample costs the busy replica CPU. But each instance may always have
-# MIN_SAMPLE samples.
+# In a deferred report, all instances of a service together get only DEFERRED_SAMPLES
+# latency samples, because each sample costs the busy replica CPU time. The limit per
+# instance is never below MIN_SAMPLE, however.
 MIN_SAMPLE, DEFERRED_SAMPLES = 4, 100
 # The registry refuses a report that contains a longer latency.
 MAX_LATENCY_S = 86_400.0
@@ -160,7 +161,8 @@ class Counts(msgspec.Struct, omit_defaults=True):
     excused: int = 0
     deferred_ms: int = 0
     are_old: bool = False
-    # The hash of the routing key if all these calls had the same key; otherwise 0.
+    # The hash of the routing key if all these calls had the same routing key; otherwise
+    # 0.
     key_hash: int = 0
     sample_ms: list[float] = []
     # The default is one group of 0 calls, and not an empty list. The registry would
@@ -193,9 +195,9 @@ class _Response(msgspec.Struct):
 class _InstanceCounts:
     """The unreported calls to one instance.
 
-    ``before`` counts the calls up to the last success, and ``since`` the failures after
-    it. They are reported as two entries, so that the registry can recognize consecutive
-    failures.
+    ``before`` counts the calls up to the last success, and ``since`` counts the
+    failures after that success. They are reported as two entries, so that the registry
+    can recognize consecutive failures.
     """
 
     before: Counts
@@ -219,7 +221,8 @@ class _InstanceCounts:
     longest_ms: int = 0
     # The sequence number of the last successful call.
     last_success: int = 0
-    # A random sample of the calls: the sequence number, latency and key hash of each.
+    # A random sample of the calls. Each item has the call's sequence number, its
+    # latency, and the hash of its routing key.
     sample: list[tuple[int, float, int]] = field(default_factory=list)
     by_key: dict[int, FirstTries] = field(default_factory=dict)
 
@@ -421,14 +424,14 @@ class Reporter:
 
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
-        # Returns True if the client gets a service's events from an event stream. Only
-        # such a service is deferred, because the stream's reader calls ``hurry`` for
-        # each event.
+        # Returns True if the client gets a service's events from an event stream.
+        # Reports may be deferred only for such a service, because only then does each
+        # event call ``hurry``, which ends the deferral.
         self.is_followed: Callable[[str], bool] = lambda _: False
         self._hurried_s = BoundedMap[str, float](MAX_WAITING_INSTANCES)
         self._tally = Tally()
-        # Maps each service to the waiting time after which a call to it is overdue. The
-        # values come from the responses to reports.
+        # For each service: how long a call may wait before it is overdue. The registry
+        # sends these times in its responses to reports.
         self.overdue_s = BoundedMap[str, float](MAX_WAITING_INSTANCES)
         self._has_warned = False
         # The unsent parts of a report. They are kept here because ``close`` may cancel

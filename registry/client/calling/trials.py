@@ -8,10 +8,11 @@ the trial calls of all clients together. A permit expires if no outcome is repor
 it, so a client need not return an unused permit.
 
 A *quiet* client calls a service so rarely that a permit would expire before its next
-call. Such a client assumes that the gap to its next call will equal its last gap, and
-asks for a permit just before that gap ends. It asks only if the set of half-open
-instances has not changed for several gaps. This way busy clients get the permits first,
-and few of a quiet client's calls are trial calls that fail.
+call. A quiet client assumes that the time until its next call will equal the gap
+between its last two calls, and asks for a permit just before that time is up. It asks
+only if the set of half-open instances has not changed for several such gaps. This way,
+busy clients get the permits first, and a quiet client rarely spends one of its calls on
+a trial that fails.
 """
 
 import asyncio
@@ -48,8 +49,8 @@ NO_PERMIT_PAUSE_S = 2.0
 # permits, or the token lacks the permission to report.
 REFUSED_PAUSE_S = 60.0
 # A client is quiet if the gap between two calls exceeds QUIET_GAP_S. A quiet client
-# asks for permits only when the half-open instances have not changed for
-# QUIET_WAIT_GAPS such gaps. It then sends its request AHEAD_S seconds before the
+# asks for permits only when the set of half-open instances has not changed for
+# QUIET_WAIT_GAPS times that gap. It then sends its request AHEAD_S seconds before the
 # expected time of its next call.
 QUIET_GAP_S, QUIET_WAIT_GAPS, AHEAD_S = 3.0, 4, 1.5
 # A trial call must begin within this fraction of its permit's lifetime.

@@ -62,8 +62,9 @@ class ServiceSession:
         self._options = checked(options)
         self._is_own = session is None
         if session is None:
-            # aiohttp would add quotes to some cookie values. Turn that off, also for
-            # URLs that name no service, so that cookies go back as they were received.
+            # aiohttp would add quotes to some cookie values. Turn that off, so that
+            # cookies are sent back exactly as received. This also applies to URLs that
+            # name no service.
             jar = aiohttp.CookieJar(quote_cookie=False)
             connector = aiohttp.TCPConnector(resolver=SystemResolver())
             session = aiohttp.ClientSession(connector=connector, cookie_jar=jar)

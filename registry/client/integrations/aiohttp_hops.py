@@ -37,8 +37,8 @@ class Hop:
         self.is_queued = False
         self._jar = jar
         self._header = header
-        # Escape capitals and other characters: service names are case-sensitive, and
-        # host names are not.
+        # Escape capitals and special characters, because service names are
+        # case-sensitive but host names are not.
         label = re.sub("[^a-z0-9.-]", lambda sign: f"_{ord(sign[0]):x}_", service)
         self._host = f"{label}.registry.invalid"
 

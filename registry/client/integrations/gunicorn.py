@@ -124,9 +124,10 @@ class _Helper:
                 self._start()
             except OSError as error:
                 self._server.log.error("The registry's helper cannot start: %s", error)
-        # On SIGUSR2, gunicorn starts a second master for an upgrade. If that new master
-        # has exited again, and both used the same service id, the registry still has
-        # the new master's options under that id. So register again.
+        # On SIGUSR2, gunicorn starts a second master for an upgrade. Suppose that the
+        # new master has exited again, and that both masters used the same service id.
+        # Then the registry still has the new master's options under that id. So
+        # register again.
         is_rolled_back = self._had_successor and not self._server.reexec_pid
         self._had_successor = bool(self._server.reexec_pid)
         if self._sent is None and self._service_id:
@@ -137,7 +138,7 @@ class _Helper:
         self._sent = wanted
 
     def _on_turn(self) -> None:
-        """Run in each iteration of gunicorn's main loop, at least once a second."""
+        """Called in each iteration of gunicorn's main loop, at least once a second."""
         self._read(within_s=0.0)
         now_s = time.monotonic()
         if self._stop_at_s == math.inf:

@@ -129,7 +129,7 @@ class RegistryTransport(httpx.BaseTransport):
 
 @dataclass(eq=False)
 class _Upload(httpx.SyncByteStream, httpx.AsyncByteStream):
-    """The body of a request, which records its progress."""
+    """Wraps the body of a request, and records the progress of the upload."""
 
     _stream: Any
     _call: Call
@@ -167,7 +167,7 @@ class _AsyncBody(httpx.AsyncByteStream):
 
 @dataclass(eq=False)
 class _Body(httpx.SyncByteStream):
-    """The blocking counterpart of _AsyncBody. The call lasts until it is closed."""
+    """The blocking form of _AsyncBody. The call lasts until the body is closed."""
 
     _stream: httpx.SyncByteStream
     _call: Call
@@ -269,7 +269,7 @@ def _addressed(
 
 
 def _watch_pool(request: httpx.Request, call: Call, note: Callable[..., Any]) -> None:
-    """Do not count the wait for a pooled connection towards making ``call`` overdue.
+    """Keep the wait for a pooled connection from making ``call`` overdue.
 
     If the pool timeout is long, httpx's trace hook sets ``call.sent_s`` once the
     request has a connection.
@@ -290,8 +290,8 @@ async def _note_sent_async(call: Call, *_: object) -> None:
 def _has_own_host(headers: httpx.Headers, service: str) -> bool:
     """True if the caller has set ``Host``, even to the name of the service.
 
-    The position shows who set it: httpx puts its own ``Host`` first, and the caller's
-    headers after it.
+    The header's position shows whether httpx or the caller set it: httpx puts its own
+    ``Host`` first, and the caller's headers after it.
     """
     host = headers.get("Host", "")
     return bool(host) and (host != service or next(iter(headers)) != "host")

@@ -177,8 +177,9 @@ class RegistryAdapter(BaseAdapter):
                     if attempts.failed(_outcome_of(error)):
                         continue
                     is_late = call.timeout_s and call.outcome == TIMEOUT
-                    # requests does not raise Timeout if sending the request times out.
-                    # With a timeout from the policy, convert that error to ReadTimeout.
+                    # requests does not raise Timeout if the timeout occurs while it
+                    # sends the request. If the policy sets a timeout, convert the error
+                    # to ReadTimeout.
                     if is_late and not isinstance(error, requests.Timeout):
                         raise requests.ReadTimeout(error, request=request) from error
                     raise
@@ -220,8 +221,8 @@ class RegistryAdapter(BaseAdapter):
         return there
 
     def _keep_cookies(self, response: Response, service: str) -> None:
-        # The session reads cookies from http.client's original response, so change them
-        # there.
+        # The session reads cookies from http.client's original response, so change the
+        # cookies in that response.
         original = getattr(response.raw, "_original_response", None)
         if original is not None and (cookies := original.msg.get_all("Set-Cookie")):
             del original.msg["Set-Cookie"]
@@ -236,7 +237,7 @@ def _watch_upload(there: Any, call: Call) -> None:
 
 
 class _Upload:
-    """The body of a request, which records its progress."""
+    """Wraps the body of a request, and records the progress of the upload."""
 
     def __init__(self, body: Any, call: Call) -> None:
         self._body, self._call = body, call
@@ -286,8 +287,9 @@ def _seconds(timeout: Any) -> list[float | None]:
 def _outcome_of(error: OSError) -> str:
     """Return the outcome of a try that got no response.
 
-    requests raises the same errors in a TLS handshake as after it has sent the request.
-    Only the traceback tells whether the instance may have handled the request.
+    requests raises the same errors whether it fails in the TLS handshake or after
+    sending the request. Only the traceback tells whether the instance may have handled
+    the request.
     """
     if not isinstance(error, requests.RequestException):
         # The error is the caller's own, such as a missing file in ``verify``.
@@ -344,8 +346,8 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
     In each case urllib3 calls ``release_conn``, so that method is wrapped. If reading
     the body fails, urllib3 calls it while it raises the error.
     """
-    # Use a weak reference, so that a response that the caller drops is freed at once,
-    # which ends its call.
+    # Use a weak reference. If the caller drops the response, the response is then freed
+    # at once, and that ends the call.
     release = weakref.WeakMethod(raw.release_conn)
     reader = 0
 
@@ -379,9 +381,9 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
 def _with_watched_stream(base: Any) -> Any:
     """Return a subclass of ``base`` whose ``stream`` passes through ``watched``.
 
-    In ``get(url).raw.stream()``, the call of ``stream`` must keep the response alive. A
-    real method does so through ``self``. A function stored on the response could do so
-    only through a reference cycle.
+    In ``get(url).raw.stream()``, the program keeps no reference to the response, so
+    ``stream`` must keep the response alive. A method of a subclass does so through
+    ``self``. A function stored on the response object would need a reference cycle.
     """
 
     class HTTPResponse(base):  # type: ignore[misc]
@@ -399,8 +401,9 @@ def _prepare_url(self: PreparedRequest, url: Any, params: Any) -> None:
         return
     _prepare_http_url(self, f"http://service{found[3]}", params)
     rest = (self.url or "").removeprefix("http://service")
-    # Quote the service name as requests quotes it in a redirect. Otherwise requests
-    # would mistake a redirect within the service for a redirect to another host.
+    # Quote the service name in the way that requests quotes it in a redirect. Otherwise
+    # requests would mistake a redirect within the service for a redirect to another
+    # host.
     self.url = f"{SCHEME}://{found[1] or ''}{requote_uri(found[2])}{rest}"
 
 

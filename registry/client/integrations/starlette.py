@@ -37,8 +37,8 @@ def registered(
 
     The arguments are those of ``AsyncRegistry.registered``. Handlers find the client in
     ``request.state.registry``. ``lifespan`` is your application's own lifespan, if it
-    has one. That lifespan starts before the registration and ends after it, and its
-    state is kept.
+    has one. Your lifespan starts before the application registers, and ends after it
+    deregisters. The state that it yields is kept.
     """
 
     @asynccontextmanager

@@ -187,7 +187,7 @@ class _Canceller:
     """
 
     def __init__(self) -> None:
-        # The task that runs the block; None outside the block.
+        # The task that runs the ``with`` block; None outside that block.
         self._task: asyncio.Task[Any] | None = None
         self._cancels = 0
         self._again: asyncio.TimerHandle | None = None

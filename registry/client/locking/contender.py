@@ -66,7 +66,7 @@ _log = logging.getLogger("registry.client")
 
 
 class Group:
-    """The lock holders and waiters to stop when a client or a registration ends."""
+    """Lock holders and waiters that must stop when a client or registration ends."""
 
     def __init__(self) -> None:
         self.members: set[Contender] = set()
@@ -401,8 +401,8 @@ class Contender:
     async def _send_release(self) -> None:
         """Send the release. If the lock was held, keep trying throughout an outage.
 
-        The registry does not count an outage against the TTL, so without a release the
-        lock would still be held afterwards.
+        The lock's TTL does not run during an outage of the registry. So without a
+        release, the lock would still be held after the outage.
         """
         try:
             async with asyncio.timeout(self._ttl_s):
@@ -425,8 +425,8 @@ class _Waiter:
         self._ttl_s = ttl_s
         self._logged: set[str] = set()
         self._rotation = Rotation()
-        # The time from which ``UNLISTED_S`` counts: when this waiter was created, or
-        # when it last finished waiting for another client to free the lock.
+        # The time from which ``UNLISTED_S`` is measured. It is set when this waiter is
+        # created, and again after each wait for another client to free the lock.
         self._usual_s = requests.clock()
         # The pause before the next try. It grows while a replica shows the lock as
         # free, but refuses to grant it.

@@ -40,8 +40,8 @@ class Lock:
     """One grant of a lock. It may be used from any thread.
 
     - ``fence``: the fencing token; each later grant has a higher value. Send it with
-      each write, and let the resource refuse a value lower than the highest that it has
-      seen.
+      each write, and make the protected resource refuse any value below the highest
+      that the resource has seen.
     - ``lost``: this ``threading.Event`` is set when the lock is lost and the work must
       stop. It is never cleared.
     """
@@ -63,7 +63,7 @@ class Lock:
         self._sent_s = sent_s
         self._clock = clock
         self._pid = os.getpid()
-        # The cause of the loss; empty until then.
+        # Why the lock was lost; empty while it is not lost.
         self._why = ""
         # Why the last renewal has failed, if it has.
         self._failure = ""
@@ -135,7 +135,7 @@ class Lost(threading.Event):
         return f"<the event lost of {self._lock!r}>"
 
     def set(self) -> None:
-        """Give the lock up. It is released when its block has ended."""
+        """Give the lock up. It is released when its ``with`` block has ended."""
         self._lock.lose("the program has set its event lost")
 
     def clear(self) -> None:

@@ -29,23 +29,23 @@ from registry.support.backoff import jittered
 MAX_WATCHES = 64
 # The shortest and the longest wait of a blocking read of a lock. A client that waits
 # for a lock uses the lock's TTL as the wait, within these bounds. If a replica hangs,
-# the read times out 3 s after the wait has ended, so the client may get the lock about
-# one TTL late. A lock's holder is not affected, as its renewals also tell it when the
-# lock is lost.
+# the read times out only 3 s after that wait would have ended. The client may then get
+# the lock about one TTL late. A hanging read does not affect a lock's holder, because
+# the holder's renewals also tell it when the lock is lost.
 MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
-# The mean pause before the next try. It applies after a failure, and while the instance
-# of an election's candidate is unlisted.
+# The mean pause before the next try to get a lock. It applies after a failure, and
+# while a candidate in an election waits for its instance to be listed.
 PAUSE_S = 0.5
-# A replica has this fraction of the TTL to respond, but at least MIN_HEDGE_S and at
-# most MAX_HEDGE_S. After that time, the request is also sent to the next replica.
+# A replica gets HEDGE_SHARE of the TTL to respond, but at least MIN_HEDGE_S and at most
+# MAX_HEDGE_S. After that time, the request is also sent to the next replica.
 HEDGE_SHARE, MIN_HEDGE_S, MAX_HEDGE_S = 1 / 16, 0.2, 1.0
 # During an outage, a release is retried in the background even after the lock's TTL.
 # One client keeps at most MAX_LATE such releases, sends requests for at most
 # MAX_LATE_ASKING of them at a time, and gives each up after LATE_S. A lock that is not
 # released expires by its TTL.
 MAX_LATE, MAX_LATE_ASKING, LATE_S = 1_000, 4, 86_400.0
-# The statuses that stop the retries of a late release (see ``release_late``). They show
-# that the registry is up again, so the lock will expire by its TTL.
+# The HTTP statuses that end the background retries of a release (see ``release_late``).
+# They show that the registry is up again, so the lock will expire by its TTL.
 _DENIED = (401, 403, 405)
 
 
@@ -168,8 +168,8 @@ class LockRequests:
     ) -> bool:
         """Watch a lock with blocking reads until ``is_wanted`` accepts its state.
 
-        Return True after a wait, and False if the lock was in that state from the
-        start. Raises RegistryError.
+        Return True if this had to wait, and False if the lock was in that state from
+        the start. Raises RegistryError.
         """
         index = 0
         while True:

@@ -4,11 +4,12 @@
      ^                                               ^-------- it fails --------'|
      '----------------------------------------------------------- it passes -----'
 
-A caller may wait a long time before it gives up on a call. So a *late* call, which has
-waited for LATE_S, counts as a consecutive failure until the instance's next success.
-Late calls are not reported to the registry. With consistent hashing, late calls alone
-do not move the instance's routing keys to other instances: a call must really fail
-first. So a short pause of the instance moves no keys.
+A caller may wait a long time before it gives up on a call. So a call is *late* once it
+has waited for LATE_S. Until the instance's next success, each late call adds one to the
+instance's consecutive failures. Late calls are not reported to the registry. With
+consistent hashing, late calls alone do not move the instance's routing keys to other
+instances: a call must really fail first. So a short pause of the instance moves no
+routing keys.
 
 While a trial call waits for its response, its instance gets no other call. That holds
 whether the client's breaker or the registry's has ejected the instance. Otherwise, in a
@@ -96,7 +97,8 @@ class _Ejection:
     # waiting for their responses.
     is_proven: bool
     # When the first trial call began. Every call that began since then counts as a
-    # trial call, even a streaming call that does not end until several ejections later.
+    # trial call. That includes a streaming call that is still running while the
+    # instance is ejected again, even several times.
     trial_s: float = math.inf
 
 
@@ -154,8 +156,9 @@ class Avoidance:
     def awaits_trial(self, key: str) -> bool:
         """True if a trial call to this registration still waits for its response.
 
-        Ignore a trial call that has waited for HANGS_S if the registry's breaker has
-        closed. The closed breaker shows that other trial calls have passed meanwhile.
+        The result is False if the trial call has waited for HANGS_S and the registry's
+        breaker has closed. The closed breaker shows that other trial calls have passed
+        meanwhile.
         """
         call = self._trials.get(key)
         entry = call and self._entries.get(call.instance.address)
@@ -221,10 +224,10 @@ class Avoidance:
     def _others_respond(self, key: str, call: CallState, since_s: float) -> bool:
         if (record := self._records.get(key)) is None:
             return self._passed_s >= since_s
-        # A caller that makes one call at a time cannot complete a call to another
-        # instance while it waits for this call. So if the caller gave up on its
-        # previous call to this instance, also count the successes since the end of that
-        # previous call.
+        # Suppose the caller makes one call at a time. While it waits for this call,
+        # none of its calls to other instances can succeed. So look further back: if the
+        # caller gave up on its previous call to this instance, count all successes
+        # since that previous call ended.
         since_s = min(since_s, record.given_up_s)
         return call in record.waiting and self._passed_s >= since_s
 
@@ -334,7 +337,7 @@ class Avoidance:
             _log.warning("Avoiding %s of %s: %s", key, self._service, reason)
 
     def _readmit(self, key: str) -> bool:
-        """End an instance's ejection, and return the ejection's ``is_proven``.
+        """End an instance's ejection, and return that ejection's flag ``is_proven``.
 
         Return False if the instance was not ejected.
         """

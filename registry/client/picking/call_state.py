@@ -1,7 +1,7 @@
 """The state of one try of a call: its timing, its progress and its outcome.
 
-Only the time in which a call waits for its instance counts against that instance. The
-arrows are the methods that start and stop the clock:
+Only the time in which a call waits for its instance counts against that instance. In
+the diagram, each arrow is a method that stops or restarts the clock for that time:
 
     connect, write --pause--> the caller makes more of the upload --resume--> write
     wait for the headers --answered--> the caller works
@@ -18,9 +18,9 @@ from registry.selection.results import Meaning
 # If the caller stops sending or reading for this long, the server may close the
 # connection. Such a failure is not counted against the instance.
 LONG_PAUSE_S = 2.0
-# When a caller gives up waiting for more of a response body, the body counts as stalled
-# if the wait was at least this long, or at least twice as long as the longest earlier
-# wait for a chunk.
+# A caller may give up waiting for more of a response body. The body then counts as
+# stalled in two cases: the wait lasted STALLED_S or more, or it lasted at least twice
+# the longest earlier wait for a chunk.
 STALLED_S = 1.0
 
 
@@ -33,15 +33,16 @@ class CallState:
     # ``Registry.call``.
     path = ""
     outcome, status = "", 0
-    # Why the try got no response, even if the instance is not to blame.
+    # Why the try got no response. It is set even if the instance is not to blame.
     failure = ""
     # The span of the try, if a trace is being recorded; see ``spans``.
     span: Any = None
     # True for a trial call. Its instance is ejected by the circuit breaker, and
     # therefore not listed.
     is_trial = False
-    # When the request got a connection from the caller's own pool. It is set only if
-    # the request may have to wait for that pool, and may be infinity during the wait.
+    # When the request got a connection from the caller's own connection pool. It is set
+    # only for a request that may have to wait for the pool. During that wait, the value
+    # may be infinity.
     sent_s = 0.0
     answered_s = 0.0
     # True once the call has been reported as overdue.
@@ -147,7 +148,7 @@ class CallState:
 
     @property
     def result(self) -> str:
-        """The status, as in ``"503"``, or else the outcome. For logs and spans."""
+        """For logs and spans: the HTTP status (``"503"``), or else the outcome."""
         outcome = self.failure or self.outcome or SUCCESS
         return str(self.status) if self.status and outcome == SUCCESS else outcome
 

@@ -82,8 +82,8 @@ def outcome_of(error: BaseException | None) -> str:
     """
     if error is None or status_in(error):
         return SUCCESS
-    # A plain OSError is a network error, such as "no route to host". File errors are
-    # subclasses of OSError.
+    # An exception of exactly the class OSError is a network error, such as "no route to
+    # host". File errors are raised as subclasses of OSError.
     if type(error) is OSError:
         return NOT_CONNECTED
     names = [kind.__name__ for kind in type(_of_last_try(error)).__mro__]
@@ -91,7 +91,7 @@ def outcome_of(error: BaseException | None) -> str:
 
 
 def _of_last_try(error: BaseException) -> BaseException:
-    """Unwrap the cause from urllib3's MaxRetryError, which requests may wrap."""
+    """Return the cause of urllib3's MaxRetryError, even if requests wraps it."""
     for one in (error, *error.args):
         reason = getattr(one, "reason", None)
         if type(one).__name__ == "MaxRetryError" and isinstance(reason, Exception):

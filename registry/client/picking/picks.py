@@ -22,14 +22,14 @@ class _Default(str):
     """A default argument, which ``is`` can distinguish from an equal plain string."""
 
 
-# Round robin, unless the service's policy names another algorithm.
+# Round robin, unless the service's policy names another strategy.
 BY_POLICY: str = _Default(ROUND_ROBIN)
 
 
 class Tried(list[str]):
     """The addresses that a call has tried.
 
-    A pick that gets this type as ``exclude`` counts as a retry.
+    If a pick's ``exclude`` has this type, the pick is treated as a retry.
     """
 
     # The tried addresses to which the call could not connect.
@@ -37,7 +37,7 @@ class Tried(list[str]):
 
 
 class Headers(Protocol):
-    """The headers of a request, in the class of any library."""
+    """The headers of a request, in whatever class the HTTP library uses."""
 
     def items(self) -> Iterable[tuple[Any, Any]]:
         """Return the names and values, as strings or bytes."""
@@ -87,7 +87,7 @@ class Unreachable:
         self.doubtful = {a: one for a, one in self.doubtful.items() if a in listed}
 
     def present(self, now_s: float) -> list[Instance]:
-        """Return the avoided instances, as the same list object until they change."""
+        """Return the avoided instances; the list object is reused until they change."""
         self._expire(now_s)
         if self._present is None:
             self._present = [instance for _, instance in self.avoided.values()]

@@ -8,7 +8,10 @@ RESERVE, MAX_SAVED = 10, 100
 
 
 class RetryBudget:
-    """A token bucket that requests fill, as in gRPC's retry throttling. Thread-safe."""
+    """A thread-safe token bucket for retries, as in gRPC's retry throttling.
+
+    Each request adds to the bucket.
+    """
 
     def __init__(self) -> None:
         self._saved_pct = 100 * RESERVE

@@ -5,12 +5,12 @@
 
 The policy's routes give a call its destination groups, the chooser turns a group into a
 pool of candidates, and the balancer picks one of them. A *lane* caches the pool for one
-share of a traffic split. It leaves out the unreachable instances, and the *sick*
-instances, which the client's own breakers have ejected. A lane is valid until the
-service or the set of left-out instances changes, so most picks do not need the chooser.
-The calls that a sick instance would have got go to other instances of the same group
-and zone. Otherwise one caller's breakers could send all its calls to a canary, or send
-the calls that are meant for the service's leader to a follower.
+part (share) of a traffic split. The lane leaves out the unreachable instances, and the
+*sick* instances, which the client's own breakers have ejected. A lane is valid until
+the service or the set of left-out instances changes, so most picks do not need the
+chooser. The calls that a sick instance would have got go to other instances of the same
+group and zone. Otherwise one caller's breakers could send all its calls to a canary, or
+send the calls that are meant for the service's leader to a follower.
 """
 
 import math
@@ -66,8 +66,9 @@ from registry.state.catalog.policies.policy import (
 )
 from registry.state.catalog.records import ServiceView, view_of
 
-# The maximum number of cached pools (lanes); at this limit the cache is cleared. Each
-# share of a traffic split needs a lane, and a policy has at most 512 shares.
+# The maximum number of cached pools (lanes); at this limit the cache is cleared. A
+# traffic split divides the calls into parts (shares), and each part needs a lane. A
+# policy has at most 512 such parts.
 MAX_LANES = 1_024
 _HEADER = "header."
 _NO_ATTRIBUTES: Mapping[str, str] = {}
@@ -98,17 +99,17 @@ class _Lane(msgspec.Struct):
     # be picked.
     near: _Side | None = None
     # The instances in other zones. This is set only if the calls are divided between
-    # zones: ``near`` then gets the fraction ``share`` of the calls, and ``far`` the
-    # rest.
+    # zones. ``share`` is then the fraction of the calls that goes to ``near``, and the
+    # rest goes to ``far``.
     far: _Side | None = None
     share: float = 1.0
-    # When this cached pool expires, because the weights of instances in slow start keep
-    # growing. 0 if no instance is in slow start.
+    # When this cached pool expires; 0 if no instance is in slow start. The pool must
+    # expire during a slow start, because the instance's weight keeps growing.
     until_s: float = 0.0
 
 
 class Router:
-    """Picks instances of one service. The lock of the service's view protects it."""
+    """Picks instances of one service. The mutex of its ``View`` guards this object."""
 
     def __init__(self, name: str, random: Random) -> None:
         """``random`` returns uniformly distributed numbers in [0, 1)."""
@@ -139,9 +140,9 @@ class Router:
         )
         # The cached lanes, by split, share, balancing policy, zone and tags.
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
-        # The same lanes as in ``_lanes``, keyed by group of instances and balancing
-        # policy. A balancer must always get the same pool object, so all picks from one
-        # group share one lane.
+        # The same lanes as in ``_lanes``, but indexed by (group of instances, balancing
+        # policy). A balancer must always get the same pool object, so all picks from
+        # one group share one lane.
         self._group_lanes: dict[tuple[Group, str], _Lane] = {}
         self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
@@ -150,8 +151,8 @@ class Router:
         self._models: dict[int, tuple[Entry, str, tuple[model.Instance, ...]]] = {}
         self._failed: list[Instance] = []
         self._avoided = _NOBODY
-        # Maps the lower-case name of each header that a route uses to the name of its
-        # attribute.
+        # The headers that the routes use. Maps each lower-case header name to an
+        # attribute name.
         self.headers: dict[str, str] = {}
         self._with_key = self._without_key = ROUND_ROBIN
 
@@ -178,8 +179,8 @@ class Router:
     ) -> Instance | None:
         """Pick an instance for a call from the cached pools. This is the fast path.
 
-        Return None if the caller must use the slower ``pick_from``, as for most
-        retries.
+        Return None if the caller must use the slower ``pick_from``, which is the case
+        for most retries.
         """
         if not self._is_current:
             self._adopt()
@@ -204,7 +205,7 @@ class Router:
             if tags:
                 split = callee.split_for(CallKind(TagFilter(tags), zone, known))
             else:
-                # The usual case, without tags. Going to ``routes`` directly saves a
+                # The usual case, without tags. Using ``routes`` directly saves a
                 # function call.
                 split = callee.routes.split_for(known)
             share = split.draw(key, self._random)
@@ -275,9 +276,9 @@ class Router:
         owner = None
         group = first.first_group(share) if policy in NEED_KEYS else None
         # Find the instance to which the routing key hashes now. Skip this if the call's
-        # share of the traffic split has no instance, and another group takes the
-        # share's calls. In that case the key goes back to its own share as soon as any
-        # instance of that share recovers.
+        # part (share) of the traffic split has no instance, so that another group takes
+        # its calls. In that case the routing key returns to its own part as soon as any
+        # instance of that part recovers.
         if group and group.share == share:
             owner = self.pick_from(
                 first,
@@ -369,9 +370,9 @@ class Router:
     def _skip_turn(self, key: str) -> None:
         """Make the balancers skip one pick, to break a repeating pattern of bad calls.
 
-        If every fifth request fails wherever it goes, round robin over five instances
-        would send all of those requests to the same instance, and get that instance
-        ejected.
+        Suppose that every fifth request fails, whichever instance gets it. Round robin
+        over five instances would send all of those requests to the same instance, and
+        get that instance ejected.
         """
         for lane in self._group_lanes.values():
             for balancer, candidates, _ in filter(None, (lane.near, lane.far)):
@@ -388,7 +389,7 @@ class Router:
     def _sick_among(
         self, pool: Pool, left_out: frozenset[str], policy: str
     ) -> frozenset[str]:
-        """Return the pool's instances to avoid because this client has ejected them.
+        """Return the instances in the pool that this client has ejected.
 
         The result has at most half of the pool's instances, not counting those in
         ``left_out``.
@@ -482,7 +483,7 @@ class Router:
     def _sides(
         self, pool: PickPool, policy: str, left_out: frozenset[str]
     ) -> Iterator[_Side]:
-        """Yield a balancer and its candidates for the caller's zone, then for the rest.
+        """Yield a balancer and its candidates for the caller's zone, then other zones.
 
         A part of the pool is skipped if all its instances are left out or ejected.
         """
@@ -582,7 +583,7 @@ def _wins_key(instance: Instance, owner: Instance, key: str) -> bool:
     """True if the routing key hashes to ``instance`` rather than to ``owner``.
 
     It is enough to build a hash ring of just these two instances, as an instance's
-    score for a key does not depend on the rest of the ring.
+    score for a routing key does not depend on the rest of the ring.
     """
     ids = key_of(instance), key_of(owner)
     ring = _ring_of(ids, (instance.weight or 1, owner.weight or 1))
@@ -594,10 +595,10 @@ def attributes_of(
     headers: Headers | None,
     attributes: Mapping[str, object] | None,
 ) -> dict[str, str]:
-    """Return the attributes of a call, by which the policy's routes match it.
+    """Return the call's attributes, which the policy's routes are matched against.
 
-    ``wanted`` maps the lower-case name of each header that a route uses to the name of
-    that header's attribute.
+    ``wanted`` has the headers that the routes use. It maps each lower-case header name
+    to an attribute name.
     """
     known = {}
     if wanted and headers is not None:

@@ -65,10 +65,11 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 def claim_of(
     name: str, host: str, port: int, details: Details, *, new_id: str
 ) -> Claim:
-    """Build the body. ``new_id`` is used if ``details`` has no ``service_id``.
+    """Build the body of a registration request.
 
-    A value of None selects the default. Numbers may be given as strings, as they often
-    come from environment variables. Raises InvalidRequest.
+    ``new_id`` is used if ``details`` has no ``service_id``. A value of None selects the
+    default. Numbers may be given as strings, as they often come from environment
+    variables. Raises InvalidRequest.
 
     >>> claim_of("billing", "10.0.0.7", 8080, {"ttl_s": 15}, new_id="x").ttl_seconds
     15.0

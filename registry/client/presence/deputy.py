@@ -50,7 +50,7 @@ _log = logging.getLogger("registry.client")
 
 
 class NoDeputy(Exception):
-    """The child process cannot run, as in a subinterpreter."""
+    """The child process cannot run, for example in a subinterpreter."""
 
 
 class Deputy:

@@ -85,7 +85,8 @@ async def _follow(parent_pid: int, locks_fd: int) -> None:
 
 
 async def _next_order(reader: asyncio.StreamReader, parent_pid: int) -> dict[str, Any]:
-    # The socket can outlive the parent, as the workers inherit it.
+    # Watch the parent's pid as well. The socket can outlive the parent, because
+    # gunicorn's workers inherit it.
     with suppress(ConnectionError):
         while os.getppid() == parent_pid:
             with suppress(TimeoutError):
@@ -153,7 +154,7 @@ async def _is_accepting(bind: str | list[Any]) -> bool:
 
     The kernel completes a connection even while the workers are still loading the
     application. So this function closes the sending half of its connection, and waits:
-    only a running worker then closes the other half cleanly.
+    the other half is closed cleanly only if a worker is running.
     """
     try:
         async with asyncio.timeout(ACCEPT_WITHIN_S):

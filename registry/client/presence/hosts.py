@@ -1,7 +1,7 @@
 """Finds the address at which other machines can reach this machine.
 
-The replicas are the only other machines that the client knows, so it takes the source
-address of its packets to the replicas. If there are several source addresses,
+The replicas are the only other machines that the client knows, so the client uses the
+source address of its packets to the replicas. If there are several source addresses,
 ``best_host`` chooses among them. The chosen address is kept for as long as this machine
 has it, whichever replica the client uses.
 """
@@ -23,12 +23,13 @@ from registry.support.names.addresses import canonical_host, is_loopback, is_wil
 from registry.support.outbound.resolver import Remote, SystemResolver
 
 LOOKUP_S = 2.0
-# While this machine's chosen address is only a loopback or link-local address, the
-# client retries the replicas' unresolved host names at this interval.
+# How often the client tries again to resolve the replicas' host names that have failed
+# to resolve. It does so only while the address that it chose for this machine is a
+# loopback or link-local one.
 LOOK_AGAIN_S = 60.0
 # After this many unanswered requests for the member list (``GET /cluster``), the client
-# chooses this machine's address without the list. A proxy may be blocking only that
-# path.
+# chooses this machine's address without the list. A proxy may be blocking ``/cluster``
+# while other requests work.
 MAX_UNANSWERED = 3
 _SCHEME_PORTS = {"http": 80, "https": 443}
 _LINK_LOCAL = ("169.254.", "fe80:")
@@ -131,7 +132,7 @@ def _distance(own: str) -> int:
 
 
 async def is_here(host: str) -> bool:
-    """True if a host name or address belongs to this machine, or may do so."""
+    """True if a host name or address belongs, or might belong, to this machine."""
     network = Network()
     found = await _resolved(network, host, 0, within_s=LOOKUP_S)
     return any(network.has(remote[0]) for remote in found)
@@ -250,8 +251,8 @@ class OwnHost:
         """True if the chosen address is still good. This sends no request."""
         if not self._host or _distance(self._host) == _ORDINARY:
             return bool(self._host) and self._network.has(self._host)
-        # The address is only loopback or link-local, so check whether this machine has
-        # got a better address since.
+        # The chosen address is a loopback or link-local one, so check whether this
+        # machine now has a better address.
         is_recent = now_s() - self._looked_up_s < LOOK_AGAIN_S
         is_best = best_host(self._routes()) in (self._host, "")
         return is_best and (is_recent or all(self._places.values()))
@@ -285,9 +286,9 @@ class OwnHost:
     async def _look_up(self, places: list[_Place], until_s: float) -> None:
         """Resolve the host names of all replicas concurrently.
 
-        DNS can be slow, so stop waiting after LOOKUP_S if the results so far give this
-        machine a routable address. Unfinished lookups keep running, and the next call
-        of this method uses their results.
+        DNS can be slow, so stop waiting after LOOKUP_S if the results so far let us
+        choose a routable address for this machine. Unfinished lookups keep running, and
+        the next call of this method uses their results.
         """
         lookups = {
             place: self._lookups.get(place)
@@ -340,7 +341,7 @@ def _place(url: str, *, is_advertised: bool) -> _Place | None:
     except ValueError:
         return None
     if is_wildcard(host):
-        # A wildcard such as 0.0.0.0 is useless as a member's advertised address. As a
+        # A wildcard such as 0.0.0.0 is useless if a member advertises it. In a
         # configured URL it works, and connects to this machine.
         host = "" if is_advertised else "localhost"
     if not host:

@@ -52,8 +52,9 @@ from registry.client.presence.switch import off_notice
 from registry.support.backoff import Backoff
 from registry.support.names.addresses import canonical_host, host_port
 
-# Timeout for the deregistration. If that fails, the lease expires. Up to half of this
-# time is spent waiting for a first registration that is still in flight.
+# Timeout for the deregistration. If the deregistration fails, the lease expires
+# instead. If the first registration is still in flight, up to half of this time is
+# spent waiting for it.
 LEAVE_S = 3.0
 # If the instance is its service's elected leader, the deregistration waits up to this
 # many seconds for the leader's work to stop. The time counts towards LEAVE_S.
@@ -70,8 +71,8 @@ JITTER = 0.15
 FIRST_S = 1.0
 FIRST_PAUSE_S = 0.1
 MAX_PAUSE_S = 1.0
-# The heartbeat interval of a permanent registration. It has no lease to renew, but the
-# client must notice if the cluster has lost its data, and register again.
+# The heartbeat interval of a permanent registration. There is no lease to renew, but
+# the client must notice if the cluster has lost its data, and must then register again.
 PERMANENT_S = 60.0
 # Once in this many heartbeats, the client checks whether another process has registered
 # under the same id. With the default TTL, that is once a minute.
@@ -86,8 +87,8 @@ _log = logging.getLogger("registry.client")
 class RegistrationStatus(StrEnum):
     """The state of a registration, as far as this process knows."""
 
-    # The registry has not yet acknowledged the registration at this address, or has
-    # lost it. The client keeps trying.
+    # The client keeps trying to register. Either the registry has not yet acknowledged
+    # the registration at this address, or it has lost the registration.
     REGISTERING = "registering"
     REGISTERED = "registered"
     # No heartbeat was acknowledged recently, so the registration may have expired.
@@ -190,7 +191,8 @@ class Renewal:
     def failed(self, now_s: float, *, is_refused: bool) -> float:
         """Return when to retry a failed heartbeat.
 
-        That is after a backoff, or after a full interval if the registry refused it.
+        That is after a backoff, or after a full interval if the registry refused the
+        heartbeat.
         """
         if is_refused:
             return self.acknowledged(now_s)
