@@ -88,9 +88,9 @@ class Limits:
     # their size. Both limits apply.
     trailing_entries: int = 1_000
     trailing_bytes: int = 16 * MIB
-    # A leader keeps more log for a follower that needs it: CATCH_UP_RATIO times the
-    # last snapshot's size, up to this limit. A follower that needs more gets a
-    # snapshot.
+    # A leader keeps more log for a follower that needs it, up to this limit. It keeps
+    # CATCH_UP_RATIO times the last snapshot's size or ``snapshot_log_min_bytes``,
+    # whichever of the two is larger. A follower that needs more gets a snapshot.
     catch_up_max_bytes: int = 256 * MIB
     # With less free disk space than this, writes are refused with DiskLow, and a leader
     # hands over its leadership.

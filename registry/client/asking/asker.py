@@ -6,9 +6,9 @@
                               next replica, if the retry budget allows it; after the
                               deadline raise Unavailable
 
-Any request may be sent twice. That is safe for reads, and the writes of this library
-are idempotent: a registration under an id that the client chose, a heartbeat, a
-deregistration. Only ``report`` sends a request at most once.
+Any request except a report may be sent twice. That is safe for reads, and the writes of
+this library are idempotent: a registration under an id that the client chose, a
+heartbeat, a deregistration. ``report`` sends its request at most once.
 """
 
 import asyncio
