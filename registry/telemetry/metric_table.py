@@ -29,7 +29,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_registrations": (GAUGE, "Registrations; several may form one"
             " instance"),
         "registry_registrations_bytes": (GAUGE, "Size of all registrations, including"
-            " remote ones"),
+            " copies from other datacenters"),
         "registry_registrations_gone": (GAUGE, "Expired registrations that a heartbeat"
             " would revive"),
         "registry_registrations_barred": (GAUGE, "Registrations blocked from a name,"
@@ -62,9 +62,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             " services that are dismissed or expect 0 instances"),
         "registry_service_down": (GAUGE, "1 for each service that is down; at most 200"
             " series", "service_name"),
-        "registry_service_down_together": (GAUGE, "For each service in the largest"
-            " group that went down within one minute: the group's size, if at least 5",
-            "service_name"),
+        "registry_service_down_together": (GAUGE, "Size of the largest group of"
+            " services that went down within one minute, if at least 5; shown for"
+            " each of them", "service_name"),
         "registry_service_was_down": (GAUGE, "1 for three minutes after a service"
             " recovers", "service_name"),
         "registry_service_failed_over": (GAUGE, "1 while a degraded service fails over"
@@ -148,9 +148,10 @@ GROUPS: dict[str, dict[str, Row]] = {
             "limit"),
         "registry_limit_filler_ratio": (GAUGE, "Share of a limit's use that belongs"
             " to `filler`, a name or prefix that may be leaking. Shown once 80% of"
-            " the limit is used, if `filler` causes at least a quarter of the recent"
-            " growth, or of a per-replica limit's use. Names of keys and sessions are"
-            " shortened, and `auth.open_metrics` hides the name", "limit kind filler"),
+            " the limit is used and `filler` causes at least a quarter of the recent"
+            " growth (for a per-replica limit: of the use). Names of keys and sessions"
+            " are shortened, and `auth.open_metrics` hides the name",
+            "limit kind filler"),
     },
     "Keys and sessions": {
         "registry_keys": (GAUGE, "Keys in the store"),
@@ -250,8 +251,8 @@ GROUPS: dict[str, dict[str, Row]] = {
     "Tokens": {
         "registry_tokens": (GAUGE, "Tokens stored in the cluster; excludes the tokens"
             " file"),
-        "registry_tokens_expiring": (GAUGE, "Tokens in use whose past or future expiry"
-            " is within 14 days, or a third of their lifetime if that is shorter"),
+        "registry_tokens_expiring": (GAUGE, "Tokens in use that expire soon or expired"
+            " recently: within 14 days, or a third of their lifetime if shorter"),
         "registry_token_refusals_total": (COUNTER, "Requests and xDS streams refused"
             " because their token was removed or has expired", "reason"),
     },
@@ -380,8 +381,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_health_check_duration_seconds": (HISTOGRAM, "Duration of health"
             " checks", "kind"),
         "registry_health_checks_scheduled": (GAUGE, "Checks that this leader runs"),
-        "registry_health_checks_delegated": (GAUGE, "Checks that worker processes"
-            " repeat on their own while the checks pass"),
+        "registry_health_checks_delegated": (GAUGE, "Passing checks that worker"
+            " processes repeat on their own"),
         "registry_health_checks_under_way": (GAUGE, "Health checks in progress"),
         "registry_health_check_lag_seconds": (GAUGE, "How long the most overdue health"
             " check has waited"),
@@ -443,7 +444,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "hana_log_dropped_queue_full_total": (COUNTER, "Log lines lost because the"
             " memory queue was full"),
         "hana_log_dropped_spool_full_total": (COUNTER, "Log lines lost for lack of disk"
-            " space; a damaged file counts as 1"),
+            " space; a damaged file counts as one line"),
         "hana_log_dead_lettered_total": (COUNTER, "Log lines that SAP HANA refused"
             " permanently"),
         "hana_log_bisections_total": (COUNTER, "Batches split to find a refused line"),
@@ -559,8 +560,9 @@ def _reference() -> Iterator[str]:
     yield "Each replica serves its own metrics at `GET /metrics`, so scrape them all."
     yield "The [metrics of services](#services) are the same at each replica."
     yield "[Monitoring](../operations/monitoring.md) sets up Prometheus and alerts."
-    yield "Other pages explain the [states of services](service-states.md) and"
-    yield "[syncs](syncs.md#states),"
+    yield "Other pages explain the [states of services](service-states.md)"
+    yield "(with *lost* and *dismissed*) and of [syncs](syncs.md#states),"
+    yield "[expected instances](service-states.md#expectations),"
     yield "and a limit's [reserve](limits.md#shared-limits).\n"
     yield "| question | metric |\n| --- | --- |"
     for question, name in FIRST_QUESTIONS.items():
