@@ -116,7 +116,7 @@ def _target(path: str, host: _Host, is_own: bool, only: UrlName | None) -> Targe
 
 
 def with_advice(error: ProxyError, target: Target) -> ProxyError:
-    """Add advice to an error that a missing or mistyped service name can cause."""
+    """Add advice to an error if a missing or mistyped service name may be its cause."""
     if error.code not in _ABOUT_THE_NAME or isinstance(error, TokenRefused):
         return error
     part = "path's first part" if target.prefix else "host"
@@ -174,11 +174,11 @@ def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) 
 
 
 def _refuse_foreign_page(request: web.BaseRequest, host: _Host) -> None:
-    """Refuse a request from another site's page; see ``http/access/pages.py``."""
+    """Refuse a request from another site's web page; see ``http/access/pages.py``."""
     headers = request.headers
     if is_forwarded(request):
-        # Another server has forwarded this request. A foreign page could add a
-        # forwarding header only after a CORS preflight, and the proxy refuses
+        # Another server has forwarded this request. A web page of another site could
+        # add a forwarding header only after a CORS preflight, and the proxy refuses
         # preflights.
         return
     if site := headers.get("Sec-Fetch-Site"):
@@ -187,8 +187,8 @@ def _refuse_foreign_page(request: web.BaseRequest, host: _Host) -> None:
         is_foreign = origin != f"http://{headers.get('Host')}"
     else:
         # Over plain http, browsers send `Sec-Fetch-Site` only to localhost. For other
-        # hosts, a GET by a foreign page looks like a GET from the address bar, so
-        # refuse both.
+        # hosts, a GET from another site's web page looks like a GET from the address
+        # bar, so refuse both.
         is_browser = headers.get("User-Agent", "").startswith("Mozilla/")
         is_foreign = is_browser and not is_localhost(host.name)
     if is_foreign:

@@ -2,8 +2,8 @@
 
 A stalled stream holds the data of about two reads: the read that is being written, and
 the next read. So the read size limits the memory. Each connection begins with small
-reads, and may double its read size while a shared budget lasts. No stream ever waits
-for another.
+reads, and may double its read size as long as a shared memory budget has room. No
+stream ever waits for another.
 
 A container's memory also includes the kernel's socket buffers. A receive buffer grows
 to megabytes while its stream is fast, and fills up when the stream stalls. A second
@@ -32,7 +32,7 @@ _MEASURE_EVERY_BYTES = 32 * 1024
 
 
 class ReadBudget:
-    """The memory budgets and the read buffer that a group of connections shares."""
+    """The memory budgets and the read buffer, shared by a group of connections."""
 
     def __init__(self) -> None:
         self.spare_bytes = SPARE_BYTES

@@ -19,8 +19,9 @@ from registry.proxy.plain import plain_request
 from registry.proxy.short_calls import ShortCall, ShortCalls
 from registry.support.private_apis.request_handler import RequestHandler
 
-# The idle timeout of callers' connections. It is longer than any usual client's, so
-# that the proxy never closes a connection that a client is about to reuse.
+# The idle timeout of callers' connections. It is longer than the idle timeouts of
+# common clients, so that the proxy never closes a connection that a client is about to
+# reuse.
 IDLE_S = 3_600.0
 FIRST_REQUEST_S = 120.0
 _POLL_EVERY_S = 0.05
@@ -156,8 +157,8 @@ class _CallerProtocol(RequestHandler):
         self._missing_bytes = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # Keep our own reference: aiohttp forgets its transport when it begins to close
-        # it.
+        # Keep our own reference to the transport, because aiohttp drops its reference
+        # when it begins to close the transport.
         self.wire = own = cast(asyncio.Transport, transport)
         self._timer = self.loop.call_later(FIRST_REQUEST_S, self._close_if_silent)
         try:

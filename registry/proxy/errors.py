@@ -40,7 +40,7 @@ class ProxyError(Exception):
         super().__init__(self.detail)
 
     def response(self) -> web.Response:
-        """Return the problem document."""
+        """Return this error as an HTTP response with a problem details document."""
         error = RegistryError(self.detail)
         error.code, error.status = self.code, STATUSES[self.code]
         error.title = HTTPStatus(error.status).phrase

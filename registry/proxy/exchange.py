@@ -31,7 +31,10 @@ MAX_LINE_BYTES = 32 * 1024
 
 
 class Exchange:
-    """One request and its response, which may begin before an upload has ended."""
+    """One request and its response.
+
+    The response may begin before the request's body has been sent completely.
+    """
 
     answer: RawResponseMessage
     body: StreamReader

@@ -36,11 +36,12 @@ _SECURE = re.compile(rb"(?i);\s*secure\s*(=[^;]*)?(?=;|$)")
 _NEEDS_SECURE = re.compile(
     rb"(?i)__(secure|host|http)-|.*;\s*(samesite\s*=\s*none|partitioned)"
 )
-# Weaker signs that another server has forwarded a request. If the request has one of
-# these headers, the response's cookies keep `Secure`. Unlike the signs in
-# ``_may_be_relayed``, these headers do not make the proxy send each rewritten cookie a
-# second time with its original path. Some clients raise an error when two cookies share
-# a name.
+# These headers suggest that another server has forwarded the request. If the request
+# has one of them, the response's cookies keep `Secure`.
+#
+# They are weaker signs than those that ``_may_be_relayed`` checks. Only those stronger
+# signs make the proxy send each rewritten cookie a second time, with its original path.
+# Some clients raise an error when two cookies share a name.
 _FORWARDING_HINTS = ("X-Forwarded-Proto", "X-Forwarded-Host", "X-Real-IP", "Via")
 # The `traceparent` header of W3C Trace Context. Only versions after 00 may have extra
 # fields.

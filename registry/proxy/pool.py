@@ -34,8 +34,8 @@ from registry.support.private_apis.response_handler import (
     RepairedResponseHandler,
 )
 
-# The idle timeout of pooled connections. It is shorter than any usual server's, so that
-# a server never closes a connection that the proxy is about to reuse.
+# The idle timeout of pooled connections. It is shorter than the idle timeouts of common
+# servers, so that a server never closes a connection that the proxy is about to reuse.
 IDLE_S = 1.0
 PROBE_EVERY_S, PROBE_S = 5.0, 1.5
 _MAX_CACHED = 1_024
@@ -146,8 +146,9 @@ class InstancePool:
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._loop = asyncio.get_running_loop()
-        # Maps the origin of each server that closes connections after one response to
-        # the time of its next probe.
+        # The servers that close each connection after one response. This maps a
+        # server's origin to the time when it is next probed; see the module's
+        # docstring.
         self._closers: dict[str, float] = {}
         self._connector = Connector(
             SystemResolver(),

@@ -51,7 +51,8 @@ _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 class Begun(Protocol):
     """A call that the fast path (``short_calls``) has begun, and handed over."""
 
-    # The first try has begun, unless picking an instance has raised ``error``.
+    # The call's tries. The first try has already begun, unless the pick has failed. In
+    # that case, ``error`` holds the exception.
     attempts: Attempts
     error: Exception | None
     # If the request has been sent: its connection, and the timeout for the response.
@@ -280,10 +281,10 @@ class HttpRelay:
 
 
 async def _notice_hang_up(request: web.BaseRequest) -> None:
-    """Poll for the caller's disconnect, and abort its connection then.
+    """Poll until the caller disconnects, and then abort the caller's connection.
 
-    The event loop would not notice, as it does not read the caller's socket while an
-    upload stalls.
+    The event loop would not notice the disconnect, because it does not read the
+    caller's socket while an upload stalls.
     """
     while (transport := request.transport) is not None:
         if has_hung_up(transport):
@@ -307,8 +308,8 @@ async def connected[T](attempts: Attempts, connecting: Awaitable[T]) -> T:
     """Await a connection. Raises ProxyError.
 
     If a service has only one instance, the try at that instance gets the whole connect
-    timeout. If another instance is listed meanwhile, the wait ends early, so that time
-    is left for a retry.
+    timeout. If a second instance becomes listed during that try, the wait ends early,
+    so that time is left for a retry.
     """
 
     def end_early() -> None:

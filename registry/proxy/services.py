@@ -57,7 +57,7 @@ class Services:
         return self.calls.found(name if has_port else self._wanted(name))
 
     async def view(self, name: UrlName, *, has_port: bool = False) -> View:
-        """Return the view of a service's instances, if it is offered.
+        """Return the view of a service's instances, if this proxy offers the service.
 
         Raises ProxyError.
         """

@@ -1,4 +1,4 @@
-"""Relays TCP connections, from ports that each lead to one service.
+"""Relays TCP connections. Each listening port leads to one service.
 
 Each connection is one call. Its outcome is reported as soon as the proxy has connected
 to an instance. For load balancing, the call counts as in progress until the connection
@@ -79,7 +79,7 @@ class TcpRelay:
         task.add_done_callback(self._tasks.discard)
 
     async def close(self) -> None:
-        """Reset the connections that are left."""
+        """Reset the connections that are still open."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -172,11 +172,11 @@ def _needed_tags(call: Call, asked: Tags) -> Tags:
 
 
 def _holders(view: View, tags: Tags) -> set[str]:
-    """Return the instances whose connections for these tags may stay open.
+    """Return the instances to which connections that need ``tags`` may stay open.
 
-    An instance that has frozen, such as a database's primary, cannot remove a tag that
-    it has set itself. So an unhealthy instance's tags count only while no healthy
-    instance has the same tags.
+    A frozen instance, such as a database's former primary, cannot remove a tag that it
+    has set itself. So an unhealthy instance's tags count only while no healthy instance
+    has the same tags.
     """
     entries = () if view.is_closed else view.entries
     every = (one for entry in entries for one in (entry.instance, *entry.others))
@@ -212,7 +212,7 @@ def _owned(side: _Side) -> Iterator[asyncio.Transport]:
 
 
 async def _relay(*sides: _Side) -> None:
-    """Copy in both directions until both have ended, or one has broken."""
+    """Copy bytes in both directions, until both directions end or one breaks."""
     copies = [asyncio.create_task(_copy(*way)) for way in (sides, sides[::-1])]
     both = asyncio.gather(*copies)
     try:

@@ -5,9 +5,9 @@ the time of the backup, but the clock may have been wrong.
 
 1. Within one cluster, the snapshot with the later term and index is newer, as in Raft.
 2. The id of a restored cluster records the cluster that its catalog came from. The
-   restored cluster is newer than that origin. It is also newer than the clusters that
-   began after the origin and existed at the time of the restore, because the operator
-   chose not to restore those.
+   restored cluster is newer than that origin. Other clusters may have begun after the
+   origin, but before the restore. The restored cluster counts as newer than those too,
+   because the operator chose not to restore them.
 3. In all other cases the operator must choose. For example, a cluster that began with
    empty disks has only what was registered since its start. Or two unrelated clusters
    may save into one directory.
@@ -50,8 +50,8 @@ _NAME_TIME = "service-registry-%Y%m%dT%H%M%SZ.snap"
 _SAVED = re.compile(r"service-registry-\d{8}T\d{6}Z\.snap")
 _PART = re.compile(r"\.(.+)\.[0-9a-f]{8}\.part")
 _ASIDE = re.compile(r"\.[0-9a-f]{16}(-[0-9a-f]+)?$")
-# File name suffixes for an older snapshot that is kept because it is the last with
-# verified content, the last with keys, or the last with tokens.
+# File name suffixes for older snapshots that are kept. An older snapshot is kept if it
+# is the last one that has verified content, keys or tokens.
 SUFFIXES = {VERIFIED: ".verified", "keys": ".with-keys", "tokens": ".with-tokens"}
 # An unfinished file that has not changed for this long was left by a killed process.
 PART_FOR_S = 600.0
@@ -111,18 +111,18 @@ class Pruned:
     """What ``prune`` has removed, and what is left."""
 
     removed: tuple[str, ...]
-    # How many snapshots are left of the cluster that was just saved, and of other
-    # clusters.
+    # The number of snapshots left after pruning: ``own`` for the cluster that was just
+    # saved, and ``others`` for all other clusters.
     own: int
     others: int
     other_clusters: int
     damaged: dict[str, str]
-    # How many older snapshots of the cluster have a later time in their names than the
-    # file just saved, because a clock was wrong.
+    # The number of the cluster's older snapshots whose file name shows a later time
+    # than the name of the file just saved. This happens if a clock was wrong.
     misnamed: int
-    # The name of the cluster's newest snapshot whose index is higher than that of the
-    # file just saved; empty if there is none. Such a snapshot shows that the cluster
-    # has lost writes.
+    # The name of the cluster's newest snapshot that has a higher index than the file
+    # just saved. Empty if no snapshot has a higher index. If one does, the cluster has
+    # lost writes.
     lost: str
     # The name of a former cluster's newest snapshot, or empty. It is set only when a
     # cluster saves its first snapshot and was not restored from any cluster in the
@@ -195,9 +195,9 @@ def take_name(directory: Path, now: datetime, temporary: Path) -> Path:
 def set_aside(path: Path, summary: Summary) -> Path | None:
     """Keep the old snapshot at ``path`` if the new one may contain less.
 
-    ``summary`` describes the new snapshot, whose cluster may have begun with empty
-    disks, or may have lost writes. The old snapshot is also kept if it has verified
-    content, keys or tokens that the new snapshot lacks.
+    ``summary`` describes the new snapshot. The new snapshot may contain less because
+    its cluster has begun with empty disks, or has lost writes. The old snapshot is also
+    kept if it has verified content, keys or tokens that the new snapshot lacks.
 
     Returns the name under which the old file is kept, in the same directory, or None.
     At most OTHERS files are set aside. Raises ArchiveRefused.
@@ -239,7 +239,10 @@ def _link(path: Path, aside: Path) -> None:
 
 
 def names_in(directory: Path) -> list[str]:
-    """List the file names in the format of ``name_at``. Raises ArchiveRefused."""
+    """List the files whose names have the format of ``name_at``.
+
+    Raises ArchiveRefused.
+    """
     with refusing(directory):
         return sorted(e.name for e in directory.iterdir() if _SAVED.fullmatch(e.name))
 
@@ -285,14 +288,15 @@ def remove_unfinished(directory: Path, name: str = "") -> None:
 def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned:
     """Remove old snapshots from the directory of ``just_saved``, but never that file.
 
-    ``keep`` is the number of snapshots to keep of that file's cluster, newest first.
+    Of the cluster that ``just_saved`` belongs to, the ``keep`` newest snapshots are
+    kept.
 
     All other clusters share a separate quota, so that a new cluster does not push out
     the former cluster's snapshots. The quota is the larger of ``keep`` and OTHERS, or
     just OTHERS if the disk is nearly full. It is filled with the newest snapshot of
     each cluster, then the second newest of each, and so on. If there are more clusters
-    than the quota allows, the clusters with the smallest newest snapshot are removed
-    first. Damaged files are not counted, and are kept.
+    than the quota allows, the clusters whose newest snapshot is the smallest are
+    removed first. Damaged files are not counted, and are kept.
 
     If the new file's ``summary`` lacks verified content, keys or tokens, the cluster's
     newest file that has the missing part is also kept. Raises ArchiveRefused.
@@ -358,7 +362,7 @@ def _continues(own: list[Saved], others: list[list[Saved]]) -> bool:
 
 
 def _in_turn(clusters: list[list[Saved]]) -> Iterator[Saved]:
-    """Yield each cluster's newest snapshot, then each one's second newest, etc."""
+    """Yield the newest snapshot of each cluster, then the second newest, and so on."""
     for row in zip_longest(*sorted(clusters, key=_size_bytes, reverse=True)):
         yield from (file for file in row if file is not None)
 
@@ -370,7 +374,8 @@ def _size_bytes(files: list[Saved]) -> int:
 def newest_in(directory: Path) -> Newest:
     """Return the newest snapshot in a directory.
 
-    Raises Undecided if the files do not show which is newest, and ArchiveRefused.
+    Raises Undecided if the files do not show which snapshot is the newest. May also
+    raise ArchiveRefused.
     """
     found = find(directory)
     if found.unreadable:
@@ -433,8 +438,9 @@ def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
         if origin is None:
             # Earlier releases of the registry did not record a cluster's origin.
             return others if len(others) > 1 else []
-        # When restoring the origin, the operator saw the clusters with later snapshots
-        # and rejected them. Only clusters older than the origin remain.
+        # When the operator restored from ``origin``, they saw the clusters that had
+        # later snapshots, and rejected those clusters. So only clusters older than
+        # ``origin`` are still candidates.
         others = [o for o in others if o is not origin and o[0].at_ms < origin[0].at_ms]
         files = origin
         if first_index(files[0].cluster_id) == 1:
@@ -443,7 +449,10 @@ def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
 
 
 def _undecided(why: str, clusters: list[list[Saved]]) -> Undecided:
-    """Build the error, reading the newest snapshots of the largest clusters in full."""
+    """Build an Undecided error, with candidates from the largest clusters.
+
+    To describe the candidates, this reads each such cluster's newest snapshot in full.
+    """
     clusters = sorted(clusters, key=_size_bytes, reverse=True)
     shown = [_candidate(files) for files in clusters[:MAX_SHOWN]]
     return Undecided(why, shown, len(clusters) - len(shown))

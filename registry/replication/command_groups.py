@@ -69,11 +69,13 @@ class CommandGroups:
         deadline_s: float,
         extra_bytes: int = 0,
     ) -> tuple[Outcomes, int]:
-        """Add a command to a group. Return the group's future and the position in it.
+        """Add a command to a group.
 
-        The command is withdrawn if ``is_abandoned`` returns True before it is proposed.
-        ``extra_bytes`` is added to the command's size, so that fewer commands that are
-        slow to apply fit into one group.
+        Return the group's future, and the command's position in the group.
+
+        The command is withdrawn if ``is_abandoned`` returns True before the command is
+        proposed. For a command that is slow to apply, pass ``extra_bytes``. It is added
+        to the command's size, so that fewer such commands fit into one group.
         """
         group, encoded = self._open.get(command.schema), encode(command)
         size_bytes = len(encoded) + extra_bytes

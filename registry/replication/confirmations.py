@@ -1,6 +1,6 @@
-"""Confirms that this replica has applied every acknowledged write, for any client.
+"""Confirms that this replica has applied every acknowledged write.
 
-Even a client with an invalid token can trigger a confirmation. To prevent abuse, a
+Any client can trigger a confirmation, even with an invalid token. To prevent abuse, a
 confirmation never writes to the log, and concurrent callers share one round trip to the
 leader (a "round"). There are at most 100 rounds a second.
 """
@@ -11,7 +11,7 @@ from registry.ports import Consensus
 from registry.replication.readiness import is_leader_silent
 from registry.replication.shared import Shared
 
-# The minimum time between two rounds, and the deadline of a round.
+# The minimum time between two round trips to the leader, and the timeout of each.
 APART_S, WITHIN_S = 0.01, 1.0
 
 

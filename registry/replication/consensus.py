@@ -221,7 +221,7 @@ class ReplicaConsensus:
 
 
 def with_reasons(waiting_for: str, problems: Mapping[str, str]) -> str:
-    """Add to each peer in ``waiting_for`` the reason why it is unreachable."""
+    """Extend the text ``waiting_for`` with the reason why each peer is unreachable."""
     awaited, is_named, missing = waiting_for.partition(OUT_OF_REACH)
     names = {*missing.split(", "), *problems} if is_named else problems
     reasons = "; ".join(

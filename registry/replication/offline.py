@@ -37,7 +37,11 @@ def came_from(cluster_id: str, former_id: str) -> bool:
 
 
 def origin_mark(cluster_id: str) -> int:
-    """Return the 16-bit hash by which a restored cluster's id names this origin."""
+    """Return a 16-bit hash of a cluster's id.
+
+    A cluster that is restored from this cluster includes the hash in its own id, to
+    record its origin.
+    """
     return zlib.crc32(cluster_id.encode()) & 0xFFFF
 
 

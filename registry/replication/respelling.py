@@ -19,7 +19,8 @@ from registry.state.catalog.instances.merging import canonical
 
 # The most instance keys in one command. Such a command takes a few ms to apply.
 KEYS_AT_ONCE = 100
-# The pause between two checks of whether the upgrade is finalized, and after a failure.
+# The pause between two checks of whether the upgrade is finalized. The task also pauses
+# this long after a failure.
 LOOK_EACH_S = 1.0
 
 _log = structlog.stdlib.get_logger("registry")

@@ -17,7 +17,8 @@ from registry.state.catalog.commands import Separate, Separation
 
 # The most registrations in one command. Such a command takes a few ms to apply.
 ITEMS_AT_ONCE = 100
-# The pause between two checks of whether the upgrade is finalized, and after a failure.
+# The pause between two checks of whether the upgrade is finalized. The task also pauses
+# this long after a failure.
 LOOK_EACH_S = 0.25
 
 # Computes the ``machine`` field for a registration that was stored without it.
@@ -59,7 +60,7 @@ class Separating:
         return True
 
     async def _items(self) -> list[Separation]:
-        """Return the registrations with annotations, which Consul and Eureka set."""
+        """Return the registrations that have annotations (set by Consul and Eureka)."""
         catalog, lane = self._catalog, self._context.pacer.lane("separating")
         found: list[Separation] = []
         async for keys in lane.slices(catalog.instances.own_keys()):

@@ -68,10 +68,10 @@ class Summary:
 
     @property
     def left_out(self) -> dict[str, int]:
-        """Maps each part left out of the backup to its number of missing entries.
+        """Maps each part that the backup lacks to the number of its missing entries.
 
-        "tokens" is listed before "keys", because a backup that includes the tokens
-        lacks nothing else either.
+        "tokens" is listed before "keys". The reason is that a backup is always complete
+        if it includes the tokens.
         """
         counts = {"tokens": self.tokens_left_out, "keys": self.keys_left_out}
         return {part: count for part, count in counts.items() if count}
@@ -243,8 +243,9 @@ class _HeaderReader(ReplicatedCatalog):
         pass
 
 
-# Takes the temporary path and the summary of a verified file, and returns its final
-# path. A file at that path is replaced. Raises ArchiveRefused, or OSError.
+# A function that decides where a verified file is stored. It takes the file's temporary
+# path and summary, and returns the final path. An existing file at the final path is
+# replaced. The function may raise ArchiveRefused or OSError.
 Settle = Callable[[Path, Summary], Path]
 
 
@@ -293,7 +294,7 @@ def _forget_cached(path: Path) -> None:
 
 @contextmanager
 def refusing(place: Path) -> Iterator[None]:
-    """Turn errors of the cluster or the system into ArchiveRefused."""
+    """Turn a StartRefused or an OSError into ArchiveRefused."""
     try:
         yield
     except StartRefused as error:

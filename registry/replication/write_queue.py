@@ -64,7 +64,8 @@ class WriteQueue:
                 await turn
         except BaseException as error:
             self._turns.pop(turn, None)
-            # The caller may have been granted its places at the same moment.
+            # The places may have been granted at the moment when the wait was
+            # interrupted. If so, give them back.
             self.leave(count if turn.done() and not turn.cancelled() else 0)
             if isinstance(error, TimeoutError):
                 why = "others are still on their way into the log"

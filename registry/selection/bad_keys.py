@@ -1,9 +1,9 @@
 """Keeps a single failing routing key from getting its instance ejected.
 
-All calls with one key may go to the same instance, so a comparison with the other
-instances cannot show that the key would fail everywhere. After an ejection, the key
-would move on and get the next instance ejected. For a call without a key, callers pass
-a falsy value.
+All calls with one routing key may go to the same instance, so a comparison with the
+other instances cannot show that the key would fail everywhere. After an ejection, the
+key would move on and get the next instance ejected. For a call without a routing key,
+pass a falsy value as ``key``.
 """
 
 import math
@@ -19,7 +19,8 @@ class _Successes:
 
     def __init__(self) -> None:
         self._passed: Hashable = None
-        # The time of the last success of the key ``_passed``, and of any other key.
+        # The time of the last success with the routing key ``_passed``, and the time of
+        # the last success with any other routing key.
         self._passed_s = self._other_passed_s = -math.inf
 
     def passed(self, key: Hashable, now_s: float) -> None:
@@ -35,10 +36,11 @@ class _Successes:
 
 
 class ServiceKeys(_Successes):
-    """Tracks the latest successes and failures of keys across a whole service.
+    """Tracks the latest successes and failures of a whole service, by routing key.
 
-    In a service with many instances, one instance may get calls from just one busy key.
-    Then the key is known to be at fault only once it also fails at a second instance.
+    In a service with many instances, one instance may get all its calls from one busy
+    routing key. If those calls fail, the routing key is known to be at fault only once
+    it also fails at a second instance.
     """
 
     __slots__ = ("_failed_s", "_first_at", "_has_moved", "_key")
@@ -52,9 +54,10 @@ class ServiceKeys(_Successes):
         self._failed_s, self._has_moved = -math.inf, False
 
     def fails_everywhere(self, key: Hashable, at: int, now_s: float) -> bool:
-        """Record a key's repeated failure at the instance with the number ``at``.
+        """Record that a routing key has failed again, at the instance numbered ``at``.
 
-        Returns True if the key has failed at several instances while other keys work.
+        Returns True if the routing key has failed at several instances while other
+        routing keys work.
         """
         if key != self._key or now_s - self._failed_s >= WORKS_FOR_S:
             self._key, self._first_at, self._has_moved = key, at, False
@@ -64,7 +67,7 @@ class ServiceKeys(_Successes):
 
 
 class BadKeys(_Successes):
-    """Tracks the latest successes and failures of keys at one instance."""
+    """Tracks the latest successes and failures at one instance, by routing key."""
 
     __slots__ = ("_failed", "_service")
 
@@ -79,9 +82,10 @@ class BadKeys(_Successes):
         self._service.passed(key, now_s)
 
     def excuses(self, key: Hashable, now_s: float) -> bool:
-        """Record a failure. Return True if the key is to blame, not the instance.
+        """Record a failure. Return True if the routing key is to blame for it.
 
-        That is the case if the same key has failed again, while other keys work.
+        The routing key is to blame, and not the instance, if the same routing key has
+        failed again while other routing keys work.
         """
         is_again, self._failed = key == self._failed, key
         return (bool(key) and is_again) and (

@@ -42,7 +42,8 @@ class Choice(msgspec.Struct, frozen=True, gc=False):
 class Chooser:
     """Chooses instances from groups.
 
-    ``is_skipped(key)`` returns True for an instance whose calls have just failed here.
+    ``is_skipped(key)`` returns True for an instance to which calls have just failed, as
+    far as this process knows.
     """
 
     def __init__(
@@ -122,8 +123,9 @@ class Chooser:
             )
 
         if take_skipped:
-            # Bypass the balancer. The earlier pass, without ``take_skipped``, has
-            # already advanced it through whole rotations.
+            # Bypass the balancer. The earlier call of this method, without
+            # ``take_skipped``, has already advanced the balancer through whole
+            # rotations.
             start = 0 if balancer.needs_key else self._start(pool)
             return _least_loaded(pool, start, load, is_allowed)
         for number in range(TRIES):

@@ -1,4 +1,4 @@
-"""Decides where a call goes. Picks, the library, xDS, states and the CLI use this.
+"""Decides where a call goes, for picks, the library, xDS, service states and the CLI.
 
 ``destinations`` yields the possible destinations for a kind of call, in this order. The
 first destination that is not empty takes all such calls. The later destinations are for
@@ -17,8 +17,8 @@ as the remote instances are listed as part of the service itself. For the failov
 services that a policy names, these rules hold:
 
 - A failover service follows its own policy, but its own failover is ignored.
-- A release of the local service also splits the calls that fail over to the same
-  service in another datacenter.
+- During a canary release of the local service, its split also applies to the calls that
+  fail over to the same service in another datacenter.
 - Calls for the leader stay in this datacenter, as each datacenter has its own leader.
 - A remote instance is left out if the service uses the same address in this
   datacenter, because the call would arrive at the local instance.
@@ -117,15 +117,15 @@ class Rank(IntEnum):
     """The kinds of instances that may get a call, the preferred kind first."""
 
     READY = 0
-    # Instances of weight 0, in a group that also has instances with a positive weight.
-    # If all have weight 0, they are READY.
+    # Instances of weight 0, if their group also has instances with a positive weight.
+    # If all instances of a group have weight 0, they count as READY instead.
     RESERVE = 1
     HELD_BACK = 2
     CUT_OFF = 3
 
 
 class Group(Struct, frozen=True, eq=False, gc=False):
-    """Instances among which calls are balanced. It is never empty."""
+    """A non-empty set of instances, among which calls are balanced."""
 
     # Identifies the group even when its instances change, so that balancers can keep
     # their state.
@@ -144,7 +144,7 @@ class Group(Struct, frozen=True, eq=False, gc=False):
 
 
 class _Origin(Struct, frozen=True, gc=False):
-    """Which remote instances the failover of a service must leave out."""
+    """Says which remote instances are left out when a service fails over."""
 
     name: str = ""
     stays_local: bool = False
@@ -219,7 +219,7 @@ class Destination(Struct, eq=False):
         return next((one for one in shares if not self._mismatch(instance, one)), None)
 
     def reason(self, instance: Instance, shares: Iterable[int]) -> str:
-        """Return why an instance gets no calls from these shares; '' if it does."""
+        """Return why these shares give an instance no calls; '' if they give some."""
         if instance.status is not Status.HEALTHY:
             return instance.status.value
         mismatch = SUBSET
@@ -297,8 +297,8 @@ class Destination(Struct, eq=False):
             return Group(*fields)
         far = tuple([i for i in chosen if i.registration.zone != zone])
         # ``spill_factor`` is Envoy's overprovisioning factor: at 1.4, a zone keeps all
-        # its calls while 72 % of its instances are left. Unused instances of weight 0
-        # do not count as missing.
+        # its calls as long as 72 % of its instances are usable. Unused instances of
+        # weight 0 do not count as missing.
         in_zone = [i.registration for i in members if i.registration.zone == zone]
         is_reserve = not near[0].registration.weight
         expected = sum(is_reserve or one.weight > 0 for one in in_zone)
@@ -448,12 +448,12 @@ def destinations(
     find: Callable[[str], Callee | None],
     vacated: Addresses = (),
 ) -> Iterator[Destination]:
-    """Yield the destinations of a kind of call in order, also the empty ones.
+    """Yield the destinations for a kind of call in order, including empty ones.
 
-    ``find`` returns a service of the policy's failover, if it is known. ``vacated``
-    holds the addresses of the service's former instances that ended by a failure or
-    during a drain. If all destinations are empty, the first destination's ``reason``
-    says why.
+    ``find`` looks up one of the policy's failover services by name, and returns None
+    for an unknown service. ``vacated`` holds the addresses at which an instance of
+    ``service`` has ended, either by a failure or during a drain. If all destinations
+    are empty, the first destination's ``reason`` says why.
     """
     yield (first := service.destination(call))
     yield from destinations_after(first, service, call, find, vacated)
@@ -466,7 +466,7 @@ def destinations_after(
     find: Callable[[str], Callee | None],
     vacated: Addresses,
 ) -> Iterator[Destination]:
-    """Yield the other ``destinations``, for a caller that has tried the first."""
+    """Yield the ``destinations`` after the first, which the caller has tried."""
     ours, is_local = first.split, stays_local(first)
     visited = [(service, ours, _DIRECT)]
     for name in service.policy.failover:
@@ -485,11 +485,11 @@ def destinations_after(
 
 
 def stays_local(first: Destination) -> bool:
-    """True if the calls with this first destination never go to another datacenter."""
+    """True if calls must stay in this datacenter, given their first destination."""
     tags = first.filters.tags
     return first.split.is_for_leader or (bool(tags) and asks_for_leader(tags))
 
 
 def taker(found: Iterable[Destination]) -> Destination | None:
-    """Return the destination that gets the calls; None if they fail."""
+    """Return the destination that gets the calls; None if none has an instance."""
     return next((one for one in found if not one.is_empty), None)

@@ -5,10 +5,11 @@ for calls that the caller gives up sooner, and for services whose usual latency 
 unknown.
 
 Callers also give up because they are impatient, or because the whole service is
-overloaded. Ejecting instances would make both cases worse. So a call has *hung* only if
-it waited far longer than the caller's successful calls take. With a tight timeout, no
-call ever waits that long. So a call also counts as hung if its instance has no more
-successes while other instances do, or if no instance has successes any more.
+overloaded. Ejecting instances would make both cases worse. So a call normally counts as
+*hung* only if it waited far longer than the caller's successful calls take. With a
+tight timeout, no call ever waits that long. So a call also counts as hung if calls to
+its instance have stopped succeeding while calls to other instances still succeed, or if
+no calls succeed any more.
 """
 
 import re
@@ -20,12 +21,13 @@ SUCCESSES = 16
 # A given-up call counts as hung if it waited TIMES_MEDIAN times as long as the median
 # successful call, or TIMES_SLOWEST times as long as the slowest successful call.
 TIMES_MEDIAN, TIMES_SLOWEST = 10, 2
-# If only calls to other instances succeed, a call already counts as hung once it has
-# waited this many times as long as the slowest successful call. Such a wait cannot be
-# due to an overload of the whole service: in an overload, the successful calls would
-# take nearly as long as the timeout too.
+# This factor applies if calls to other instances succeed, but none to this instance. A
+# call then already counts as hung once it has waited TIMES_TIGHT times as long as the
+# slowest successful call. An overload of the whole service cannot explain such a wait:
+# in an overload, the successful calls would take nearly as long as the timeout too.
 TIMES_TIGHT = 1.25
-# The shortest wait that can count as hung if no other instance has succeeded.
+# If no recent successful call went to another instance, a call must wait at least this
+# long to count as hung.
 ALONE_S = 1.0
 # The service counts as having stopped once this many calls in a row were given up, over
 # at least this time.
@@ -112,8 +114,8 @@ class HungCalls:
             return False
         usual_s = sorted([took_s for took_s, *_ in successes] or [0.0])
         if not (others_respond or ALONE_S <= waited_s < 0.95 * LONG_POLL_S):
-            # The caller probably gave up early, or the call is a long poll, unless
-            # calls to the same path have succeeded before.
+            # If no call to the same path has succeeded before, the call does not count
+            # as hung: the caller probably gave up early, or the call is a long poll.
             if not self._has_worked(path):
                 if successes and waited_s >= ALONE_S and not self.is_poll(path):
                     self._polls.append(without_ids(path))

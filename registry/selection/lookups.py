@@ -21,6 +21,6 @@ def callee_in(catalog: Catalog, name: str) -> Callee:
 def destinations_in(
     catalog: Catalog, service: Callee, call: CallKind = ORDINARY
 ) -> Iterator[Destination]:
-    """Return ``destinations``, with failover services looked up in the catalog."""
+    """Call ``destinations``, looking up the failover services in the catalog."""
     find = partial(callee_in, catalog)
     return destinations(service, call, find, catalog.vacated(service.name))

@@ -8,10 +8,11 @@ one of two tests clears it:
 1. **Sources.** One reporter's consecutive failures do not count while most successes
    come from other reporters. If the instance really is sick, the calls of those other
    reporters will soon fail, too.
-2. **Peers.** If the peers' share of bad calls is 10 % or more, the suspect's share must
-   be twice as high, and unlikely to be chance. So a broken caller, path or dependency
-   ejects no instance. But if one peer works while most fail, the fault does not affect
-   all instances, and this test does not clear the suspect.
+2. **Peers.** If the peers' share of bad calls is 10 % or more, the suspect is cleared
+   unless its share is twice as high, and unlikely to be chance. So no instance is
+   ejected because of a broken caller, path or dependency. But if one peer works while
+   most fail, the fault does not affect all instances, and this test does not clear the
+   suspect.
 
 An instance that is its service's elected leader has no peers, and is sick only if most
 of its calls fail. If it is ejected and the next elected leader's calls also fail, that
@@ -40,12 +41,13 @@ SOUND_SHARE = 0.1
 FAILING_SHARE = 0.35
 # A failure rate is not attributed to chance if its probability is below 1 in 10,000.
 SURPRISE = log(10_000)
-# A peer may be free of failures merely because it happened to get no calls. That
+# A peer may have no failures merely because it happened to get no calls. That
 # explanation is ruled out if its probability is below 1 in 100.
 IDLE_SURPRISE = log(100)
 # Failures are reported sooner than successes, so failures can look consecutive when
-# they were not. A streak shorter than this therefore counts only if the instance's
-# failure rate over its whole window is also twice that of its peers.
+# they were not. Therefore a streak of fewer than LONG_ROW failures counts only if the
+# instance's failure rate, measured over its whole window, is also twice its peers'
+# rate.
 LONG_ROW = 20
 # Every success is reported within this time. The client library batches successes for 5
 # s.
@@ -79,7 +81,7 @@ Peers = Callable[[], Sequence[Peer]]
 
 
 class Lead(Enum):
-    """Whether a service's elected leader causes its failures, or inherited them."""
+    """Whether failures are the fault of a service's elected leader, or inherited."""
 
     OWN = "own"
     # The service's previous leader was ejected just before, and the calls still fail.
@@ -166,7 +168,7 @@ def excuses_trial(
     is_slow: bool,
     is_unreachable: bool = False,
 ) -> bool:
-    """True if a failed or slow trial call proves nothing, as peers do no better."""
+    """True if the peers do no better, so a failed or slow trial call proves nothing."""
     if not compares(settings):
         return False
     if is_unreachable:
@@ -268,7 +270,8 @@ def _mostly_fails(
     if lead is Lead.INHERITED and every.calls > every.failures:
         return False
     if one.kind in _ROWS:
-        # A short burst of failures does not outweigh the successes before it.
+        # If the failures were only a short burst, the successes before them count for
+        # more.
         until_s = now_s if 2 * every.failures > every.calls else window.last_s
         return until_s >= window.row_began_s + REPORTED_S
     is_known = now_s - window.first_s >= REPORTED_S
@@ -284,7 +287,10 @@ def _usual(shares: Sequence[tuple[float, float]]) -> float:
 
 
 def _exceeds(one: _Suspicion, usual: float) -> bool:
-    """True if chance cannot explain a share above ``usual``, by Chernoff's bound."""
+    """True if ``one.share`` exceeds ``usual`` by more than chance can explain.
+
+    The test uses Chernoff's bound.
+    """
     if one.share <= usual:
         return False
     pairs = ((one.share, usual), (1 - one.share, 1 - usual))

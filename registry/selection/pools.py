@@ -177,8 +177,8 @@ class ServicePools:
         # then be checked with ``is_current``.
         self.is_stale = False
         self.rest_until_s = 0.0
-        # The result and the time of the last check of whether this replica skips any
-        # instance because of connect errors.
+        # Whether this replica was skipping any instance because of connect errors when
+        # that was last checked, and the time of that check.
         self.has_skipped, self.looked_for_skipped_s = False, -math.inf
         # Whether any balancer has ever needed the results of calls.
         self.is_adaptive = False
@@ -280,9 +280,9 @@ class ServicePools:
         return pool
 
     def balancer(self, side: PickPool, policy: str) -> tuple[BalancingPolicy, Pool]:
-        """Return a balancing policy's balancer for a pool, and its candidates.
+        """Return a pool's balancer for ``policy``, and the candidates for it.
 
-        ``side`` is a whole pool, or its ``near`` or ``far`` part.
+        ``side`` is a whole pool, or the pool's ``near`` or ``far`` part.
         """
         found = side.balancers.get(policy)
         if found is not None:
@@ -308,8 +308,8 @@ class ServicePools:
                 self._drop_balancers()
             balancer = self._balancers[place] = POLICIES[name](self._random)
         if balancer.needs_key:
-            # A key must get the same instance on every replica, so slow start, which
-            # each replica times by itself, has no influence.
+            # A routing key must get the same instance on every replica. So ignore slow
+            # start, which each replica times by itself.
             candidates = side.nominal
         found = side.balancers[policy] = (balancer, candidates)
         return found

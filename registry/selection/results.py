@@ -36,14 +36,18 @@ _point_of = points_of("", b"key group")
 def meaning_of(
     outcome: str, status: int, waited_ms: float, settings: BreakerSettings
 ) -> Meaning:
-    """Classify a call by its service's policy. ``status`` is 0 if there was none."""
+    """Classify a call's result according to its service's policy.
+
+    ``status`` is 0 if the call got no status code.
+    """
     if outcome == "rejected":
         is_ignored = _is_listed(status or TOO_MANY_REQUESTS, settings.ignore_statuses)
         return "ignored" if is_ignored else "rejected"
     if outcome == "cancelled":
         return "given_up" if waited_ms >= GIVEN_UP_MS and not status else "ignored"
     if outcome not in ("success", "error"):
-        # An outcome that only a newer version of the registry knows is ignored.
+        # Ignore an unknown outcome, which may come from a newer version of the
+        # registry.
         is_known = outcome in ("timeout", "reset", "connect_error")
         return "failed" if is_known else "ignored"
     if status:

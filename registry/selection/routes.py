@@ -21,7 +21,8 @@ from registry.support.names.leader_tag import LEADER
 _POINTS = 100_000
 _unpack = Struct(">Q").unpack
 
-# An extra share for remote instances whose versions the release's split does not name.
+# The number of an extra share of a release's split. This share holds the remote
+# instances whose version is not named in the split.
 UNNAMED = -1
 
 
@@ -84,8 +85,8 @@ class Split:
     def risk(self, share: int) -> Risk:
         """Estimate a share's risk from its size or position in the split.
 
-        A split does not say which share is the canary, so an old version that shares
-        the calls with another version may be mistaken for a canary.
+        A split does not say which share is the canary. So if an old version gets only a
+        part of the calls, it may be mistaken for a canary.
         """
         if share == UNNAMED:
             return Risk.PROVEN
@@ -144,7 +145,7 @@ def is_releasing(routes: Sequence[Route]) -> bool:
 
 
 def asks_for_leader(tags: Iterable[str]) -> bool:
-    """True if a caller's tags have ``leader``, perhaps in a list such as ``a,b``."""
+    """True if a caller's tags include ``leader``, even inside a list like ``a,b``."""
     return any(part.strip() == LEADER for tag in tags for part in tag.split(","))
 
 

@@ -14,8 +14,9 @@ _IN_TURN = ("round_robin", "least_connections")
 
 
 def shares_of(destination: Destination | None, strategy: str) -> dict[str, float]:
-    """Return percentages by version, which sum to 100. Empty without instances.
+    """Return each version's percentage of the calls.
 
+    The percentages sum to 100. The result is empty if there are no instances.
     ``strategy`` is the load balancing strategy to use if the policy has none.
     """
     if destination is None:

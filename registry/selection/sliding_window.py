@@ -96,8 +96,9 @@ class SlidingWindow:
         self.consecutive = 0
         # Connection failures since the last call that connected.
         self.consecutive_connect = 0
-        # When the current run of consecutive failures began, and its reporter. The
-        # reporter is None if there are several.
+        # The time at which the current run of consecutive failures began, and the
+        # reporter of those failures. The reporter is None if they came from several
+        # reporters.
         self.row_began_s = 0.0
         self.row_source: str | None = None
         # Moving averages of the share of failed calls, and of failed or slow calls.
@@ -160,7 +161,11 @@ class SlidingWindow:
         return total
 
     def fair_total(self, now_s: float) -> Totals:
-        """Return the totals, with the busiest reporter capped at the others' sum."""
+        """Return the totals, with a cap on the weight of the busiest reporter.
+
+        That reporter's calls weigh no more than the calls of all other reporters
+        together.
+        """
         total, parts = self.total(now_s), self._by_reporter(now_s)
         if len(parts) < 2:
             return total
@@ -172,9 +177,10 @@ class SlidingWindow:
         return total
 
     def is_row_contradicted(self, now_s: float) -> bool:
-        """True if one reporter has all the streak's failures, and few of the successes.
+        """True if the current streak of failures is probably one reporter's own fault.
 
-        The current streak of failures is then probably that reporter's own fault.
+        That is the case if this reporter has reported all failures of the streak, but
+        few of the successes.
         """
         if self.row_source is None:
             return False
@@ -183,7 +189,10 @@ class SlidingWindow:
         return 2 * passed.get(self.row_source, 0) < sum(passed.values())
 
     def reporters_with(self, share: float) -> list[str]:
-        """Return the reporters with at least this share of failed or slow calls."""
+        """Return the reporters whose share of bad calls is at least ``share``.
+
+        A call is bad if it failed or was slow.
+        """
         sums = self._sums.items()
         return [r for r, one in sums if one.failures + one.slow >= share * one.calls]
 
@@ -199,7 +208,7 @@ class SlidingWindow:
         return not (self._buckets or self.consecutive or self.consecutive_connect)
 
     def ends_s(self) -> float | None:
-        """Return when the window will be empty without further calls.
+        """Return when the window will be empty if no further calls arrive.
 
         Returns None if the window is already empty, or is a count window, which never
         expires.

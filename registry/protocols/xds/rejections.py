@@ -21,7 +21,7 @@ log = structlog.get_logger()
 
 
 class Rejections:
-    """Records rejections. The REST and gRPC servers share one instance."""
+    """Records rejections. The REST and gRPC servers share one such object."""
 
     def __init__(self) -> None:
         self._counts = dict.fromkeys(ResourceType, 0)

@@ -167,7 +167,7 @@ class ResourceCache:
         return known[1]
 
     async def former_clusters(self, client: Client, caller: ClientContext) -> list[str]:
-        """Return the clusters of the routes that were replaced in the last seconds."""
+        """Return the clusters used by routes that were replaced a few seconds ago."""
         names: list[str] = []
         async for each in self.lane.paced(self.former.all_recent()):
             is_stable = each.had_stable_names and _takes_stable_names(client, caller)
@@ -324,7 +324,8 @@ class ResourceCache:
         document = await self._endpoints.document(name, priorities, client, caller)
         is_empty = not document["endpoints"]
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):
-            # Send nothing, so that the client keeps any endpoints from another replica.
+            # Send nothing, so that the client keeps the endpoints that it may have got
+            # from another replica.
             return None
         await self.lane.pause()
         return Resource.of(name, document)

@@ -1,6 +1,7 @@
-"""The vocabulary of xDS: resource types, their names, and kinds of clients. No I/O.
+"""Basic xDS definitions: resource types, resource names, kinds of clients. No I/O.
 
-Documents are plain values in protobuf's JSON form, so REST needs no protobuf.
+Documents are plain Python values in protobuf's JSON form, so the REST server needs no
+protobuf library.
 """
 
 from collections.abc import Iterable
@@ -27,19 +28,20 @@ STABLE_NAMES_KEY = "registry_stable_names"
 REMOTE_SERVICES_KEY = "registry_remote_services"
 # A key in ``node.metadata``, used only over gRPC: this Envoy's configuration comes from
 # ``registry envoy-config``. Such an Envoy reports its calls, verifies https instances,
-# and retries as our library does. All other clients must keep getting the same routes
-# and clusters as release 0.4.0 sent.
+# and retries as our library does. All other clients must keep getting the routes and
+# clusters that version 0.4.0 sent.
 OPT_IN_KEY = "registry_envoy_config"
-# A key in ``node.metadata``: the list of services to which this Envoy's wildcard is
-# limited. It is needed because Envoy cannot subscribe to clusters by name.
+# A key in ``node.metadata``: it lists the only services that this Envoy's wildcard
+# covers. The list is needed because Envoy cannot subscribe to clusters by name.
 SERVICES_KEY = "registry_services"
 # A key in ``node.metadata``: for this Envoy, the header ``SPLIT_HEADER`` chooses the
 # share of a traffic split. Such an Envoy sets that header itself, and does not accept
 # it from clients.
 STICKY_SPLITS_KEY = "registry_sticky_splits"
-# A key in ``node.metadata``: a call that arrives by HTTP/2 may be forwarded by HTTP/2
-# to a port that serves gRPC. This is off by default because it could break browsers'
-# requests: many such ports accept only gRPC over HTTP/2.
+# A key in ``node.metadata``. If it is set, a call that arrives by HTTP/2 may be
+# forwarded by HTTP/2 to a port that serves gRPC. This is off by default because it
+# could break browsers' requests: many such ports refuse any HTTP/2 request that is not
+# gRPC.
 PASSES_HTTP2_KEY = "registry_passes_http2"
 # The name of Envoy's runtime layer that ``grpc.ejection_lease`` controls.
 EJECTION_LAYER = "registry/ejections"
@@ -111,14 +113,14 @@ class Listing(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """One xDS resource. It is kept as JSON bytes, to spare the garbage collector."""
+    """One xDS resource, kept as JSON bytes to reduce the garbage collector's work."""
 
     name: str
     # A hash of the content: the same on every replica, and after a restart.
     version: str
-    # The JSON, in pieces. There are several only if the document ends with a long list.
-    # The first piece then ends with an item of that list, the following pieces each
-    # have a comma and more items, and the last piece is END.
+    # The JSON, in pieces. There are several pieces only if the document ends with a
+    # long list. In that case, the first piece ends with an item of that list. Each
+    # following piece has a comma and more items, and the last piece is END.
     pieces: tuple[bytes, ...] = field(compare=False, repr=False)
     # Only for routes: the clusters that a client's wildcard must include for as long as
     # the client has these routes.

@@ -42,8 +42,8 @@ from registry.state.catalog.outages.callers import EVERYTHING
 from registry.support.bounded_map import BoundedMap
 
 SENT_UNTIL_REJECTED = 3
-# For how many subscriptions ``Repeats`` remembers the recent responses. The
-# subscription whose last response is oldest is evicted first.
+# The number of subscriptions whose recent responses ``Repeats`` remembers. Beyond that,
+# it forgets the subscription that has gone longest without a response.
 MAX_REMEMBERED = 10_000
 _SENDS_REMEMBERED = 12
 
@@ -51,8 +51,8 @@ PREFIX = "/v3/"
 # The body limit is high, because Envoy lists all its extensions in each request.
 MAX_BODY_BYTES = 512 * 1024
 TIMEOUT_HEADER = "X-Envoy-Expected-Rq-Timeout-Ms"
-# A request waits for a change for this fraction of the timeout in TIMEOUT_HEADER.
-# Without that header, it gets an immediate response.
+# A request may wait for a change. The wait lasts up to this fraction of the timeout in
+# TIMEOUT_HEADER. A request without that header gets an immediate response.
 HELD_SHARE = 0.8
 MAX_HELD_S = 300.0
 # A version that an Envoy seems to reject is sent again only after this pause.
@@ -159,8 +159,8 @@ class RestDiscovery:
     ) -> None:
         # An Envoy that subscribes to all clusters asks for the endpoints of each
         # cluster, possibly at other replicas. Such requests do not show which services
-        # the Envoy calls. We recognize these requests by their timeout, which we set in
-        # the clusters that we sent to the Envoy.
+        # the Envoy really calls. They can be recognized by their timeout, because we
+        # set that timeout ourselves in the clusters that we send to the Envoy.
         has_our_cluster = (
             kind is ResourceType.ENDPOINTS
             and asked.is_envoy
@@ -219,7 +219,11 @@ class RestDiscovery:
         return Question(kind, asked.client, asked.caller, asked.names, readable)
 
     async def _reach(self) -> dict[str, str]:
-        """Raise unless this replica may serve reads. Return the age header."""
+        """Raise an error unless this replica may serve reads.
+
+        Return the header that says how stale the response may be, if that header is
+        needed.
+        """
         age_ms = (await self._context.reach()).age_ms
         return {} if age_ms is None else {AGE_HEADER: str(age_ms)}
 

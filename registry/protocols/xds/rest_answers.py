@@ -64,8 +64,8 @@ class RestResponse:
         self._is_rendered = False
         self.version = ""
         self.pieces: Sequence[bytes] = ()
-        # The waiting requests, each with the version it knows. A request is woken when
-        # the version differs.
+        # The waiting requests, each with the version that its client already has. A
+        # request is woken when the response's version differs from the client's.
         self.waiting: dict[asyncio.Future[None], str] = {}
 
     @property

@@ -67,7 +67,7 @@ class _SnakeBody(_Body):
 
 @dataclass(frozen=True, slots=True)
 class DiscoveryRequest:
-    """The fields of a request that we use."""
+    """Those fields of a discovery request that the registry uses."""
 
     node_id: str
     node_cluster: str
@@ -78,14 +78,14 @@ class DiscoveryRequest:
     is_wildcard: bool
     # The version that the client has accepted last.
     version: str
-    # The nonce of the response that the client rejects, and its reason. ``rejection``
-    # is None if it rejects nothing.
+    # The nonce of the response that the client rejects, and the client's reason.
+    # ``rejection`` is None if the client rejects nothing.
     nonce: str
     rejection: str | None
 
 
 def read(body: bytes, kind: ResourceType, host: str) -> DiscoveryRequest:
-    """Read the request for one kind. Raises InvalidJson or InvalidField.
+    """Parse a request for resources of ``kind``. Raises InvalidJson or InvalidField.
 
     ``host`` is the Host header. Envoy sets it to the name of the cluster through which
     it reaches the registry.

@@ -59,8 +59,8 @@ _MAX_DRAWS = 1_000
 # Envoy gets one more attempt than our library. Envoy chooses the priority (zone) before
 # the instance, so it may try a zone's only instance twice.
 _ATTEMPTS = MAX_ATTEMPTS + 1
-# With consistent hashing, a retry never moves to another priority. A call therefore
-# needs enough attempts to get a dead instance ejected.
+# With consistent hashing, Envoy never moves a retry to another priority level. So one
+# call needs enough attempts that its failures get a dead instance ejected.
 _HASHED_ATTEMPTS = MAX_ATTEMPTS + DEFAULT.breaker.consecutive_connect_errors
 _CONDITIONS = {
     "connect_error": "connect-failure",
@@ -76,7 +76,10 @@ _ANOTHER_INSTANCE = extension(
 
 
 def listener(name: str, service: str) -> Document:
-    """Return the listener, which a gRPC client of ``xds:///NAME`` asks for first."""
+    """Return the listener: the first resource that a gRPC client requests.
+
+    The client's target is ``xds:///NAME``.
+    """
     manager = typed(
         "filters.network.http_connection_manager.v3.HttpConnectionManager",
         stat_prefix=service,

@@ -1,4 +1,4 @@
-"""The clusters of a service: one for all of it, and one for each subset of its routes.
+"""A service's xDS clusters: one for all instances, and one per subset in its routes.
 
     shop                all instances
     shop/0              the subset of the policy's first route

@@ -51,8 +51,8 @@ from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
 LATE_S = 1.0
 # A half-open breaker closes after this many rounds in a row without a trial call. In
 # that case the callers apparently do not use picks, and so will never make a trial
-# call. After an instance's first ejection, a single unused round is enough, as most
-# faults are short.
+# call. The exception is an instance's first ejection: a single round without a trial
+# call then closes the breaker, because most faults are short.
 UNUSED_ROUNDS = 3
 # A breaker can close without any trial call. For this long afterwards the instance is
 # on probation: its first call counts like a trial call.
@@ -133,8 +133,8 @@ class CircuitBreaker:
         self._window = SlidingWindow(self._settings.window)
         self._trial = _Trial()
         self._probation_ends_s = -math.inf
-        # When a health check passed while the breaker was open, which ends the back-off
-        # early. None if no check has done so.
+        # The time at which a health check passed while the breaker was open. Such a
+        # check ends the back-off early. None if no check has passed.
         self._check_passed_s: float | None = None
 
     @property
@@ -224,8 +224,8 @@ class CircuitBreaker:
         """True for successes that probably happened before the streak of failures.
 
         Other replicas send their earlier successes only when they learn of the
-        failures. These late reports must not end the streak if it is long enough to
-        open the breaker, and includes failures of at least two callers.
+        failures. These late reports must not end a streak that is long enough to open
+        the breaker and includes failures of at least two callers.
         """
         window, settings = self._window, self._settings
         if fails(counts) or window.row_source or now_s > window.first_s + SUCCESSES_S:
@@ -291,9 +291,9 @@ class CircuitBreaker:
         open_ms = 0 if record is None else record.open_ms
         if after in (OPEN, MONITOR):
             if before is CLOSED and now_s >= self._probation_ends_s:
-                # Earlier ejections are forgiven according to how long the breaker has
-                # stayed closed. Count that time only until the failures began, as the
-                # instance has not worked since.
+                # The longer the breaker has stayed closed, the more of its earlier
+                # ejections are forgiven. Count the closed time only up to the start of
+                # the current failures, because the instance has not worked since then.
                 window = self._window
                 began_s = window.row_began_s if window.consecutive else now_s
                 closed_s = max(began_s, now_s - REPORTED_S) - self._since_s

@@ -71,9 +71,10 @@ class Order:
 
 @dataclass(frozen=True, slots=True)
 class BreakerWanted:
-    """A query for breakers: filters, and the page to return.
+    """A query for breakers: filters, and which part of the list to return.
 
-    The page has at most ``limit`` breakers, and begins after the key ``after``.
+    The result has at most ``limit`` breakers. It begins after the instance key
+    ``after``.
     """
 
     # List only the breakers of this service; if empty, those of all services.
@@ -100,11 +101,14 @@ class BreakerWanted:
 
 @dataclass(frozen=True, slots=True)
 class BreakersAnswer:
-    """One page of instances with their breakers, sorted by service, host and port."""
+    """One part of the list of instances with their breakers.
+
+    The list is sorted by service, host and port.
+    """
 
     index: int
     instances: tuple[Instance, ...]
-    # Where the next page starts; None on the last one.
+    # Where the next part of the list starts; None if this is the last part.
     next: Key | None
 
 
@@ -117,7 +121,10 @@ class Ordered:
 
 
 class BreakerControl:
-    """Lists and changes breakers. Changes raise NotReplicated or OutcomeUnknown."""
+    """Lists and changes breakers.
+
+    A method that changes a breaker may raise NotReplicated or OutcomeUnknown.
+    """
 
     def __init__(self, context: ReplicaContext) -> None:
         self._proposals = context.proposals
@@ -130,7 +137,7 @@ class BreakerControl:
         page = await self._page(wanted)
         following = page[wanted.limit - 1] if len(page) > wanted.limit else None
         shown = (self._catalog.shown(key) for key in page[: wanted.limit])
-        # An instance may have ended while the page was collected.
+        # An instance may have ended while ``_page`` was collecting the instance keys.
         instances = tuple([i for i in shown if i is not None and i.breaker is not None])
         return BreakersAnswer(self._catalog.index, instances, following)
 
@@ -163,10 +170,10 @@ class BreakerControl:
         raise BreakerChanged(f"the breaker changed {TRIES} times meanwhile; look again")
 
     async def _page(self, wanted: BreakerWanted) -> list[Key]:
-        """Return the keys of one page, plus one extra key if another page follows."""
+        """Return the instance keys for one response, plus one extra if more follow."""
         page: list[Key] = []
-        # Each batch of keys is sorted together with the page so far. Batches are larger
-        # than a page, so that this repeated sorting stays cheap.
+        # Each batch of instance keys is sorted together with the result so far. A batch
+        # is larger than the result, so that this repeated sorting stays cheap.
         size = wanted.limit + SLICE
         async for part in self._lane.slices(list(self._catalog.breakers), size):
             found = [key for key in part if self._is_wanted(key, wanted)]

@@ -56,9 +56,9 @@ UNJUDGED_S = 1.0
 # A new leader waits this long before it hands out permits for trial calls. A replica
 # accepts no permits until it has kept up with the leader's log for ``LATE_S``.
 FIRST_DEAL_S = LATE_S + 0.5
-# The most ``Outcomes`` commands that a follower keeps in case it becomes the leader
-# (MAX_UNJUDGED), and that the leader queues (MAX_UNREAD). Beyond that, the oldest are
-# dropped; calls that keep failing are reported again.
+# A follower keeps up to MAX_UNJUDGED ``Outcomes`` commands, in case it becomes the
+# leader. The leader queues up to MAX_UNREAD of these commands. Beyond either limit, the
+# oldest commands are dropped. If calls keep failing, they are reported again.
 MAX_UNJUDGED = 64
 MAX_UNREAD = 4_096
 
@@ -87,7 +87,10 @@ _log = structlog.stdlib.get_logger("registry.routing")
 
 
 class OutlierDetection(Listener):
-    """Runs outlier detection on the leader; other replicas keep recent reports."""
+    """Runs outlier detection while this replica is the leader.
+
+    On other replicas, it only keeps the recent reports.
+    """
 
     def __init__(
         self,
@@ -162,9 +165,9 @@ class OutlierDetection(Listener):
     def _only_trials(self, command: Outcomes) -> Outcomes:
         """Return the command with only the calls to half-open instances.
 
-        A new leader applies this to reports older than ``UNJUDGED_S``. Ordinary calls
-        of that age are ignored, but a trial call still counts until its round of trial
-        calls ends.
+        A new leader uses this filter on reports older than ``UNJUDGED_S``. Ordinary
+        calls of that age are ignored, but a trial call still counts until its round of
+        trial calls ends.
         """
 
         def is_trial(item: Heard) -> bool:
@@ -523,14 +526,14 @@ class _Leadership:
 
         Closing the breaker without a trial call would end the failover, and send all
         calls to an instance that may still fail. So the breaker stays half open to give
-        callers with little traffic time for a trial call. It waits up to
-        ``open_max_ms`` after any breaker of the service last opened.
+        callers with little traffic time for a trial call. The wait ends at the latest
+        ``open_max_ms`` after the most recent opening of any of the service's breakers.
         """
         name, catalog = judged.key[0], self._catalog
         opened_s = self._opened_s.get(name, self._deals_from_s)
         if now_s >= opened_s + judged.breaker.settings.open_max_ms / 1_000:
             return False
-        # Check whether a failover gets the calls. This approximates
+        # Check whether the calls currently go to a failover. This check approximates
         # ``reach.is_replaced``, which is too slow here: it would read all instances
         # after each transition.
         others = catalog.policies.in_force(name).failover

@@ -1,16 +1,16 @@
-"""Finds the peers that the leader compares an instance with before ejecting it.
+"""Finds an instance's peers, for the comparison that precedes an ejection.
 
 The instance that may be ejected is the *suspect*, and its *peers* are the service's
-other listed instances. The question is whether the callers that fail at the suspect do
-better, or would do better, at a peer:
+other listed instances. The leader takes the callers whose calls to the suspect fail,
+and asks whether these callers do better, or would do better, at a peer:
 
 1. **If all these callers also fail at a peer, the peer counts as failing,** however
    well it serves other callers.
 2. **Otherwise, the peer is judged by all its reported calls.**
 3. **A peer without reports counts as working,** as replicas send the leader nothing
-   while all calls pass. Such a peer is used only if it gets calls from these callers,
-   or would get them after ejections. It must also be old enough for any failures to
-   have been reported.
+   while all calls pass. A peer without reports is included in the comparison only if it
+   gets calls from these callers, or would get them after ejections. The peer must also
+   be old enough for any failures to have been reported.
 
 If a zone has only one caller and its calls fail, nothing shows whether the caller or
 the zone is broken. Rule 3 then ejects the zone's instances, which moves the calls to
@@ -42,20 +42,21 @@ from registry.state.catalog.policies.subsets import is_in, subsets_of
 from registry.state.catalog.records import key_of
 from registry.state.catalog.views import Catalog
 
-# A large service is compared by a sample of its instances, which is cached for this
-# long. Listing all instances again after each ejection would be slow.
+# In a large service, only a sample of the instances serve as peers. The sample is
+# cached for this long, because listing all instances again after each ejection would be
+# slow.
 SAMPLE_KEPT_S = 1.0
 MAX_SAMPLES = 1_000
-# The most pairs of an instance and a caller whose latest calls are remembered, at
-# about 1 kB each.
+# The latest calls are remembered for at most this many (instance, caller) pairs. Each
+# pair takes about 1 kB.
 MAX_PAIRS = 10_000
 _SMALL = Window(buckets=1)
 # An instance counts as new for this long. A new instance without reports is not used as
 # a peer if it appeared after the suspected instance's first failure.
 NEW_S = 30.0
-# The placeholder peer for when all other instances are new, as in a deployment. It
-# counts as slow but not as failing. So it can excuse a slow instance, but does not keep
-# a failing instance from being ejected.
+# This placeholder is used as the peer if all other instances are new, for example
+# during a deployment. It counts as slow, but not failing. So it can excuse a slow
+# instance, but does not keep a failing instance from being ejected.
 _UNTRIED = Peer(bad=(1.0, 1.0))
 
 # An instance, its weight in the traffic split, and its calls if any were reported.
@@ -63,7 +64,10 @@ _Found = tuple[Instance, float, Peer | None]
 
 
 class PeerFinder:
-    """Finds the peers of suspected instances. Each leadership has its own finder."""
+    """Finds the peers of suspected instances.
+
+    A replica creates a new finder each time it becomes the leader.
+    """
 
     def __init__(
         self,
@@ -118,9 +122,9 @@ class PeerFinder:
             self._found[key[0]] = dict(self._find(key[0], policy, now_s))
         found, callers = self._found[key[0]], window.reporters_with(SOUND_SHARE)
         own = _weight(suspect.registration, ordinary_split(policy.routes)) or 1
-        # For each instance, estimate its load relative to that of the suspected
-        # instance. If only one caller fails, assume that this caller calls only its own
-        # zone.
+        # For each instance, estimate its load relative to the suspected instance's
+        # load. If only one caller has failed calls, assume that this caller calls only
+        # instances in its own zone.
         loads = {
             other: min(1.0, weight / own)
             for other, (one, weight, _) in found.items()
@@ -147,10 +151,10 @@ class PeerFinder:
     def _as_seen_by(
         self, callers: list[str], one: Instance, peer: Peer, now_s: float
     ) -> Peer:
-        """Return the peer marked as failing if all these callers also fail at it.
+        """Return the peer, marked as failing if all ``callers`` fail at it too.
 
         Otherwise return the peer unchanged. This is rule 1 of the module's docstring.
-        It holds even while the peer gets no calls.
+        The rule applies even while the peer gets no calls.
         """
         place = key_of(one.registration), one.registration.generation, one.epoch
         each = [

@@ -1,4 +1,7 @@
-"""Finds lookups that get no instance in a failover, as no stand-in has the tags."""
+"""Finds lookups that come up empty during a failover because of their tags.
+
+These lookups ask for tags that no stand-in has.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable

@@ -4,9 +4,9 @@ Every read is recorded here, so recording must be cheap: it sets one dictionary 
 The reporter (``reporter.py``) later works out each caller's name, and whether the
 lookup found no instance.
 
-Even that is too slow for a cached response. So each response cache keeps a set of the
-clients that it has already recorded (``remember``), and the reporter empties these sets
-every few seconds.
+For a cached response, even setting one dictionary entry is too slow. So each response
+cache keeps a set of the clients that it has already recorded (``remember``), and the
+reporter empties these sets every few seconds.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -28,14 +28,14 @@ TAG = "\0"
 # A suffix that replaces the tags if the caller's filters or zone matched no instance.
 UNMATCHED = TAG
 MAX_SAID_CHARS = MAX_TAGGED_CHARS = 255
-# The most buffered lookups. Further lookups are dropped until the reporter empties the
-# buffer.
+# The maximum number of lookups in the buffer. Further lookups are dropped until the
+# reporter empties the buffer.
 MAX_PENDING = 100_000
 # The most clients in all the sets that ``remember`` fills, taken together.
 MAX_REMEMBERED = 100_000
 
 # One lookup: the service or ``callers.EVERYTHING``, the way of lookup, the name that
-# the caller gave itself, and the name of its token. The last two may be empty.
+# the caller gave itself, and the name of the caller's token. Both names may be empty.
 Lookup = tuple[str, str, str, str]
 # A lookup, and the address that it came from.
 Seen = tuple[Lookup, str]

@@ -1,4 +1,7 @@
-"""Names a caller: by the name it gives, its token, its service, or its address."""
+"""Chooses the name under which a caller is recorded.
+
+The name comes from the caller itself, or from its token, its service or its address.
+"""
 
 from registry.state.catalog.commands import DependencyKey
 from registry.state.catalog.limits import MAX_NAME_LENGTH

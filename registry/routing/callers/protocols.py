@@ -24,7 +24,7 @@ PERIOD_MS = 900_000
 
 
 def stamp(protocol: str, key: DependencyKey, at_ms: int) -> str:
-    """Return the stamp which records that a caller used a protocol at ``at_ms``."""
+    """Return a stamp that says: this caller used ``protocol`` at ``at_ms``."""
     return f"{protocol}{STAMP}{_period(key, at_ms)}"
 
 
@@ -39,14 +39,14 @@ def recent_in(
 
 
 def ignores_policies(catalog: Catalog, name: str) -> bool:
-    """True if some caller of this service last used a protocol without policies."""
+    """True if a caller of this service last used a protocol that ignores policies."""
     callers = catalog.callers
     stored = (callers.entries[key] for key in callers.of_service.get(name, ()))
     return any(any(recent_in(c.ways, c.key, callers.seen_ms(c))) for c in stored)
 
 
 def may_use_eureka(catalog: Catalog) -> bool:
-    """True if an Eureka client fetches all services, or if we cannot tell."""
+    """True if a Eureka client fetches all services, or if we cannot rule that out."""
     callers = catalog.callers
     keys = callers.of_service.get(EVERYTHING, ())
     is_full = callers.is_full(EVERYTHING) or len(callers) >= callers.limits.dependencies

@@ -59,9 +59,9 @@ from registry.wire.fields import ANY_NAME
 
 EACH_S = 1.0
 ROUND_S = 10.0
-# Each lookup lengthens the pause before the next report by this time, but the pause
-# never extends beyond the round. Identical lookups during a pause merge into one, which
-# keeps the reporter below 1 % of the CPU.
+# Each lookup lengthens the pause before the reporter's next pass by this time. The
+# pause never extends beyond the end of the round. During a pause, identical lookups are
+# merged into one, which keeps the reporter below 1 % of the CPU.
 PAUSE_PER_LOOKUP_S = 0.000_5
 # The total time that one call of ``report`` may sleep between its steps.
 RESTS_S = 2.0
@@ -98,8 +98,8 @@ class _Sighting(msgspec.Struct, gc=False):
     # The ways in which the caller has looked up the service, sorted.
     ways: tuple[str, ...]
     seen_ms: int
-    # Whether the caller was seen in the current round, and in how many finished rounds
-    # in a row it was seen.
+    # ``is_fresh`` is True if the caller was seen in the current round. ``rounds`` is
+    # the number of consecutive finished rounds in which the caller was seen.
     is_fresh: bool = True
     rounds: int = 0
 
@@ -129,17 +129,17 @@ class CallerReporter:
         # Like ``_missed``, but for the kind of lookup that must find no instance
         # repeatedly before the service counts as down.
         self._looked: dict[ServiceName, int] = {}
-        # The time and the log index of each report in the last LOOKS_APART_S.
-        # ``_settled_index`` is the log index of the newest report that is older than
-        # those.
+        # ``_reports`` has the time and the log index of each call of ``report`` in the
+        # last LOOKS_APART_S. ``_settled_index`` is the log index of the last call
+        # before those.
         self._reports: deque[tuple[float, int]] = deque()
         self._settled_index = 0
         self._idle: list[DependencyKey] = []
         self._taken_ms = self._clock.wall_ms()
         self._taken_s = self._round_s = self._clock.now_s()
         self._watches_s = self._renewal_s = -inf
-        # Maps each watched service that lists no instance to the time when that was
-        # first noticed.
+        # Maps each watched service that has no listed instance to the time when the
+        # reporter first found it empty.
         self._watched_s: dict[str, float] = {}
         # The log index at each of the latest scans of the open watches. The oldest of
         # these scans was WATCH_GRACE_S ago.
@@ -385,7 +385,10 @@ class CallerReporter:
         await self._context.propose(command)
 
     async def _take_due(self) -> tuple[list[Dependency], list[DependencyKey]]:
-        """Return the callers for one command, and the idle callers that they evict."""
+        """Return the callers to write in one command, and the idle callers to evict.
+
+        The idle callers are evicted to make room for the new callers.
+        """
         written: list[Dependency] = []
         dropped: list[DependencyKey] = []
         size_bytes = 0

@@ -2,16 +2,16 @@
 
 The pacer, which schedules long jobs, keeps each iteration of the event loop short, but
 lets a long job run in every iteration. If replicas share a CPU core, requests then
-queue behind that job. So the job sleeps between its steps. It has a total allowance for
-sleeping, and the sleeps get shorter as that runs out, so the job is never delayed by
-more than the allowance.
+queue behind that job. So the job sleeps between its steps. Each job has a total
+allowance of sleeping time. The sleeps get shorter as the allowance runs out, so the job
+is never delayed by more than the allowance.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 
 from registry.limits.budgets.pacer import Lane
 
-# The number of items in one step, which takes about a millisecond, and the sleep after
+# A step handles STEP items, which takes about a millisecond. REST_S is the sleep after
 # each step.
 STEP, REST_S = 200, 0.01
 # A command counts as this many steps of work, as all replicas must write and apply it.

@@ -1,7 +1,7 @@
 """A task of the leader that keeps the traffic splits of releases up to date.
 
 A version that appears during a release gets its share of the calls. A split is removed
-once it no longer separates any instances. The leader never changes a split that was
+once all instances are on the same side of it. The leader never changes a split that was
 written by hand. Only instances in this datacenter count, and the split stays while a
 service is failed over.
 """
@@ -41,8 +41,9 @@ class SplitKeeper:
         self._catalog = context.catalog
         self._lane = context.pacer.lane("releases")
         self._strategy = strategy
-        # Maps a service to its log index and its policy's log position at the last
-        # check, so that unchanged services can be skipped.
+        # For each service: the service's log index and the policy's log position when
+        # this task last examined the service. If both are unchanged, the service can be
+        # skipped.
         self._seen: dict[ServiceName, tuple[int, int]] = {}
         self._needless_since_s: dict[ServiceName, float] = {}
 
@@ -110,7 +111,7 @@ class SplitKeeper:
             else:
                 self._needless_since_s.setdefault(name, self._context.clock.now_s())
             return planner.adapted()
-        # Keep the split as it is. Its last share, for any version, still takes the
-        # calls that the other shares cannot serve.
+        # Keep the split unchanged. Its last share matches any version, so that share
+        # still takes the calls that the other shares cannot serve.
         except CanaryRefused:
             return None

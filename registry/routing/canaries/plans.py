@@ -183,7 +183,7 @@ class Planner:
         return self._plan(pcts, retired, replace(release, keeps_proportions=False))
 
     def is_needless(self) -> bool:
-        """True if the split can be removed, as it no longer separates any instances."""
+        """True if the split can be removed, as all instances are on one side of it."""
         release, versions = self._release, self._weights.keys()
         assert release is not None
         if release.phase is ReleasePhase.RUNNING:
@@ -195,10 +195,10 @@ class Planner:
     def _would_swamp(self) -> bool:
         """True if adapting the split would overload a few new instances.
 
-        This happens if the versions with the main share are gone, as after a rollout
-        that was completed without a promotion, and the first instances of a later
-        version arrive. Those few instances would get the calls that many instances
-        share now.
+        This happens if two things coincide. The versions that had the main share of the
+        calls are gone, for example after a rollout that was completed without a
+        promotion. And the first instances of a later version have arrived. These few
+        instances would get all the calls that are now spread over many instances.
         """
         release, weights = self._release, self._weights
         assert release is not None
@@ -269,7 +269,7 @@ class Planner:
         )
 
     def _abandoned(self, version: str) -> set[str]:
-        """Return the canary of another running release, so that it gets retired.
+        """If another version's release is running, return its canary, to be retired.
 
         Raises CanaryRefused if that canary still has an instance.
         """
@@ -297,7 +297,7 @@ class Planner:
         return retired - {canary, ANY}
 
     def _has_others_in_use(self, canary: str) -> bool:
-        """False if the split's other shares name only versions without instances.
+        """False if all shares in use, except the canary's, have no instances.
 
         Such a split probably has a typo, such as `V1` for `v1`. A typo must not cause a
         version to be retired.
@@ -306,7 +306,7 @@ class Planner:
         return not in_use or not in_use.isdisjoint(self._weights)
 
     def _others(self, canary: str, retired: set[str]) -> tuple[dict[str, float], bool]:
-        """Return the weights of the versions that share the rest of the calls.
+        """Return the weights of the versions that get the calls besides the canary.
 
         The second result is True if these weights were set by hand.
         """

@@ -103,7 +103,7 @@ class Versions:
         )
 
     async def summaries(self, sees: Sees, limit: int) -> TrafficList:
-        """Return the calls and the running canary of each service that has either."""
+        """Summarize each service that has calls or a running canary release."""
         lane, meter = self._pacer.lane("dependencies"), self.traffic
         running: dict[str, Canary] = {
             name: canary

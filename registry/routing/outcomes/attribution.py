@@ -33,8 +33,9 @@ class Attribution:
     def __init__(self, catalog: Catalog, clock: Clock) -> None:
         self._catalog = catalog
         self._clock = clock
-        # Maps a service, canonical host and port to the key and version of the last
-        # registration that ended there, and the time of its end in ms.
+        # Describes the last registration that ended at each address. It maps (service,
+        # canonical host, port) to the registration's key and version, and to the time
+        # in ms when the registration ended.
         self._ended = BoundedMap[tuple[str, str, int], tuple[Called, int]](MAX_ENDED)
         # The log index up to which tombstones have been added to ``_ended``.
         self._index = 0

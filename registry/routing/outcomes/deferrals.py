@@ -4,7 +4,7 @@ If the response to a report has ``defer_ms``, the caller may delay reporting its
 successes for that long (a *deferral*). When a failure appears in the log, the caller
 gets the event "report". It then sends the delayed successes, and stops deferring.
 
-Breakers and alerts assume that if no successes are reported, there were none. Three
+Breakers and alerts assume that no call has succeeded if no success is reported. Three
 rules keep that assumption true:
 
 1. **A deferral is shorter than the breaker's window, and covers only the instances in
@@ -81,9 +81,9 @@ class Deferrals(Listener):
                 self._fail(counts.key[0])
 
     def _fail(self, service: str) -> None:
-        # Tell callers to stop deferring their reports, even if the previous failure was
-        # slightly less than PERIOD_S ago. Another replica may already have allowed them
-        # to defer again.
+        # Tell callers to stop deferring their reports. Do so even if the previous
+        # failure was slightly less than PERIOD_S ago, because another replica may
+        # already have allowed the callers to defer again.
         if self._calm_s(service) > PERIOD_S - SUCCESS_S:
             self.ended.put(service, None)
         self._failed_s.put(service, self._now_s())

@@ -48,11 +48,13 @@ RETRY_S = 1.0
 # A tracked pick has a lease, which counts its call as in flight. The task that ends
 # these leases works in batches, with at least this pause between them.
 END_EACH_S = 0.05
-# The most queued reports that other replicas have forwarded for this replica's picks.
-# Further reports are dropped, and their leases time out.
+# Other replicas forward the reports for picks that this replica made. At most this many
+# such reports are queued. Further reports are dropped, so the leases of their picks
+# time out.
 MAX_ENDED = 100_000
 
-# The reporter's name that is used for a trial call whose lease expired unreported.
+# The reporter's name for a trial call that was not reported before its pick's lease
+# expired.
 NO_REPORTER = ""
 # The breaker states in which calls do not count.
 NOT_COUNTED = frozenset(
@@ -91,15 +93,16 @@ class OutcomeGatherer(Listener):
         self._pending = PendingOutcomes()
         self._skips = LocalSkips()
         self._ended_elsewhere: deque[tuple[str, PickReport]] = deque()
-        # Instances that have changed in the catalog. ``end_leases`` drops their pending
-        # calls if the instance is gone or its breaker has had a transition.
+        # Instances that have changed in the catalog. ``end_leases`` drops the pending
+        # calls of each instance that is gone, or whose breaker has had a transition.
         self._changed: set[Key] = set()
         # Set when outcomes are due earlier than the sender expected.
         self._send_soon = asyncio.Event()
         # Set when ``end_leases`` has work, or a lease ends earlier than expected.
         self._end_soon = asyncio.Event()
         leases.ends_earlier = self._end_soon.set
-        # For the last batch of outcomes, the time from being due to being in the log.
+        # The delay of the last batch of outcomes: from when it was due until it was in
+        # the log.
         self._lag_s = 0.0
         self._sent = 0
         self._lost = 0
@@ -107,7 +110,7 @@ class OutcomeGatherer(Listener):
         # A hook that counts the successes buffered in ``Reports``. It is called before
         # the counts are read or changed, so that calls count in their order of arrival.
         self.settle: Callable[[], None] = lambda: None
-        # Called with the report on each trial call.
+        # Called whenever the result of a trial call is reported.
         self.trial_ended: Callable[[PickLease, Counts], None] = lambda *_: None
         context.listen(self)
 
@@ -128,7 +131,7 @@ class OutcomeGatherer(Listener):
             self.add_at(self._clock.now_s(), self.target(instance), reporter, counts)
 
     def add_leased(self, lease: PickLease, reporter: str, counts: Counts) -> None:
-        """Count the reported call of a lease that has just ended."""
+        """Count the reported result of a tracked pick whose lease has just ended."""
         if lease.is_permit:
             counts = counts if calls(counts) else UNREPORTED
             self.trial_ended(lease, counts)
@@ -210,7 +213,8 @@ class OutcomeGatherer(Listener):
     def heard(self, position: int, command: Outcomes) -> None:
         """Process the outcomes that any replica has written to the log.
 
-        Forwarded reports on this replica's picks are queued, to end their leases.
+        The command may forward reports for picks that this replica made. These reports
+        are queued, so that the leases of those picks can be ended.
 
         If another replica reports failed calls to an instance, this replica sends its
         own successes for that instance, as the leader needs them for the failure rate.
@@ -245,7 +249,7 @@ class OutcomeGatherer(Listener):
         }
 
     async def run(self) -> None:
-        """Send outcomes and end leases until cancelled."""
+        """Send outcomes, and end the leases of tracked picks, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._send())
             group.create_task(self._end())
@@ -297,7 +301,7 @@ class OutcomeGatherer(Listener):
             await asyncio.sleep(END_EACH_S)
 
     def end_leases(self) -> None:
-        """End the leases of picks that were reported to other replicas, or expired.
+        """End each tracked pick that has expired, or was reported to another replica.
 
         Also drop the pending outcomes of instances that are gone, or whose breaker has
         had a transition.

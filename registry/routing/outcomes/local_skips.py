@@ -1,9 +1,10 @@
-"""Instances that this replica skips by itself until the cluster has decided.
+"""Instances that this replica skips on its own, while their ejection is undecided.
 
-A decision of the leader takes time, as it goes through the log, and without a leader
-there is no decision. So after a few connect errors in a row, reported to this replica,
-its own picks skip the instance. The skip ends with the first call that connects, with
-any transition of the instance's breaker, or after ``open_ms``.
+The leader's decision to eject an instance takes time, because it goes through the log.
+Without a leader there is no decision at all. So once callers have reported a few
+connect errors in a row to this replica, this replica's picks skip the instance. The
+skip ends with the first call that connects, with any transition of the instance's
+breaker, or after ``open_ms``.
 """
 
 from dataclasses import dataclass

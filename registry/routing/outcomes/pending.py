@@ -37,18 +37,19 @@ MAX_PICKS = 10_000
 MAX_REPORTERS = 8
 OTHERS = "others"
 
-# The most items (the counts of one instance and reporter) and the most forwarded
-# reports in one ``Outcomes`` command.
+# One ``Outcomes`` command holds at most ITEMS_AT_ONCE items, and at most PICKS_AT_ONCE
+# forwarded reports. An item has one reporter's counts for one instance.
 ITEMS_AT_ONCE = 500
 PICKS_AT_ONCE = 500
-# The approximate size limit of one command. A log entry has 256 KiB, which other
-# commands share.
+# The approximate size limit of one command. A log entry holds at most 256 KiB, and must
+# also have room for other commands.
 BYTES_AT_ONCE = 64 * 1024
 # How long successes wait to be batched with others.
 SUCCESS_WAIT_S = 1.0
-# Successes that were reported at least this long ago are marked as old, and do not end
-# a streak of failures at the leader. A hanging call takes longer than this to be
-# reported as overdue, so by then the successes from before that call count as old.
+# Successes that were reported at least this long ago are marked as old. Old successes
+# do not end a streak of failures at the leader. It takes longer than OLD_S until a
+# hanging call is reported as overdue. By then, the successes from before that call
+# already count as old.
 OLD_S = 4.0
 
 _NEVER_S = -math.inf
@@ -178,10 +179,10 @@ class PendingWindow:
         self._failed_s, self._since_failure = now_s, 0
 
     def has_failed(self, now_s: float) -> bool:
-        """True if a call failed within the window, even if it was already sent.
+        """True if the window has had a failure, even one that was already sent.
 
-        The first success after a failure is always sent, as it ends the leader's count
-        of consecutive failures.
+        The first success after a failure is always sent to the leader, because it ends
+        the leader's count of consecutive failures.
         """
         if self._failed_s == _NEVER_S:
             return False
@@ -233,8 +234,9 @@ class PendingWindow:
         """Put back the buckets from the last ``take_out``, as they were not sent."""
         kept = self._buckets
         if taken and kept and kept[0].number <= taken[-1].number:
-            # The last returned bucket and the first kept bucket cover the same part of
-            # the window. Without merging them, each attempt would add a bucket.
+            # The last bucket that is put back covers the same part of the window as the
+            # first bucket in ``kept``. Merge the two. Otherwise each attempt to send
+            # them would add a bucket.
             last, first = taken[-1], kept.pop(0)
             for reporter, tally in first.tallies.items():
                 last.tallies.setdefault(reporter, Tally()).add(tally)
@@ -400,7 +402,7 @@ class PendingOutcomes:
         return pending.calls if was_due else 0
 
     def take(self, now_s: float) -> Batch:
-        """Remove the due outcomes that fit in one command. The others stay due."""
+        """Take as many due outcomes as fit in one command. The others stay due."""
         batch = Batch([], [], [])
         size = 0
         while self._picks and len(batch.picks) < PICKS_AT_ONCE:

@@ -15,13 +15,13 @@ call also counts for its version and its instance, if ``attribution`` finds them
 to another datacenter counts only as traffic, and towards this replica's own decision to
 skip an unreachable instance (``local_skips``).
 
-The most common report, one success of a named instance, has a fast path. A replica
-wakes up for each such report with cold CPU caches, so it responds at once and counts
-many reports together later. Successes in a list of reports take the fast path too, and
-are counted at the end of the list. All code that reads or changes the counts first
-calls ``settle``, which counts the buffered successes. So a success counts before any
-later failure, and with the time, the breaker state and the policy that applied when it
-arrived.
+The most common report, one success of a named instance, has a fast path. Each such
+report wakes up the replica while its CPU caches are cold. So the replica responds at
+once, and counts many reports together later. Successes in a list of reports take the
+fast path too, and are counted at the end of the list. All code that reads or changes
+the counts first calls ``settle``, which counts the buffered successes. So a success is
+always counted before any later failure. It is counted with the time, the breaker state
+and the policy from when its report arrived.
 """
 
 import asyncio
@@ -80,7 +80,8 @@ _OPEN = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
 # Traffic metrics cover this time. If a report covers a longer time, its counts are
 # scaled down to this length.
 TRAFFIC_WINDOW_MS = 60_000
-# The fast path buffers successes for at most this long, and at most this many.
+# The fast path buffers successes for at most SETTLE_S, and holds at most MAX_WAITING of
+# them.
 SETTLE_S, MAX_WAITING = 0.05, 128
 # The fast path clears its cache of instances after this many additions.
 MAX_TARGETS = 20_000
@@ -90,8 +91,9 @@ MAX_KEYED = 10_000
 # A function that adds calls to the traffic metrics. It takes a service, and the keyword
 # arguments of ``TrafficMeter.add``.
 AddTraffic = Callable[..., None]
-# A buffered success: the time of its arrival, the instance as it was then, the
-# reporter, the function that counts its traffic, its latency in ms, and its status.
+# A buffered success: the time when its report arrived, the instance's state at that
+# time, the reporter, the function that adds the call to the traffic metrics, the
+# latency in ms, and the status.
 _Success = tuple[float, Target, str, AddTraffic | None, float, int]
 # Aliases for speed: looking up an enum member is slow.
 _SUCCESS, _CLOSED = CallOutcome.SUCCESS.value, BreakerState.CLOSED
@@ -129,24 +131,24 @@ class Report(Struct, frozen=True, gc=False):
     # The number of calls whose HTTP status the policy ignores. They are not in ``ok``
     # or ``error``, and count only as traffic.
     ignored: int = 0
-    # The calls that the caller gave up on, which are not in the counts above. Those
-    # that had hung are in ``hung``, and breakers count them as failures. The others are
-    # in ``given_up``.
+    # The calls that the caller gave up on. They are not included in the counts above.
+    # If such a call had hung, it is counted in ``hung``, and breakers treat it as a
+    # failure. Otherwise it is counted in ``given_up``.
     given_up: int = 0
     hung: int = 0
     # How many of the ``timeout`` calls had also hung.
     hung_timeouts: int = 0
     # ``overdue`` counts the running calls that have just become overdue, and
-    # ``waiting`` counts all overdue calls that are still running. Each such call is
-    # reported again when it ends, and then counts in ``excused``, so that breakers
-    # count it only once.
+    # ``waiting`` counts all overdue calls that are still running. An overdue call is
+    # reported again when it ends. That later report counts the call in ``excused``, so
+    # that breakers do not count it twice.
     overdue: int = 0
     waiting: int = 0
     # The longest time that any of the ended calls has waited.
     longest_ms: float = 0.0
     # The status of one of the ``error`` calls.
     failed_with: int = 0
-    # How many of the ``error``, ``timeout`` and ``hung`` calls breakers must ignore.
+    # Breakers must ignore this many of the ``error``, ``timeout`` and ``hung`` calls.
     excused: int = 0
     # The calls ended within this many ms before the report. 0 means that they have just
     # ended.
@@ -224,11 +226,11 @@ class Reports(Listener):
         self.deferrals = Deferrals(context, counter)
         self._stand_ins = StandIns(context.catalog, context.clock)
         # The ids of the latest picks that were counted as traffic, so that a repeated
-        # report does not count twice. ``PickLeases`` cannot tell that for expired
-        # leases, or for the picks of other replicas.
+        # report does not count twice. ``PickLeases`` cannot detect a repeated report if
+        # the pick's lease has expired, or if another replica made the pick.
         self._in_traffic: OrderedDict[str, None] = OrderedDict()
-        # The pairs of a service and a client that has reported a successful call to it.
-        # Only the pair's hash is stored, so that no names stay in memory.
+        # Each (service, client) pair where the client has reported a successful call to
+        # the service. Only the pair's hash is stored, so that no names stay in memory.
         self._with_successes: OrderedDict[int, None] = OrderedDict()
         self._now_s = context.clock.now_s
         self._waiting: list[_Success] = []
@@ -271,9 +273,9 @@ class Reports(Listener):
             others = frozenset(one.node_id for one in replicas) - {view.node_id}
         defer_ms = self._defer_ms(reports) if may_defer else {}
         for report in reports:
-            # If the client may defer its next successes, set ``deferred_ms`` to at
-            # least 1. That tells the calculation of call rates that those successes may
-            # arrive late.
+            # If the client is allowed to defer its next reports of successes, set
+            # ``deferred_ms`` to at least 1. The code that calculates call rates then
+            # knows that those reports may arrive late.
             deferred_ms = report.deferred_ms or int(report.service in defer_ms)
             if are_calm and self._add_calm(report, deferred_ms, reporter, add_traffic):
                 answers["accepted"] += 1
@@ -494,13 +496,16 @@ class Reports(Listener):
         return self._leases.service_of(report.pick) if report.pick else report.service
 
     def note_success(self, service: str, client: Hashable) -> None:
-        """Remember that a client reports its successful calls of a service."""
+        """Remember that this client reports its successful calls to a service."""
         self._with_successes[hash((service, client))] = None
         if len(self._with_successes) > MAX_DEPENDENCIES:
             self._with_successes.popitem(last=False)
 
     def has_successes(self, service: str, client: Hashable) -> bool:
-        """True if this replica has a report of the client's success at a service."""
+        """True if this client has reported a successful call to the service.
+
+        Only the reports that this replica has received are considered.
+        """
         self.settle()
         return hash((service, client)) in self._with_successes
 

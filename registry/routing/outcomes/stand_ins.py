@@ -1,8 +1,8 @@
 """Remembers the stand-ins of failovers, for the reports that name only an address.
 
-Datacenters may use the same private addresses. A report can arrive after the failover
-has ended, when one of our own instances has the address of the stand-in that was
-called. The failures of that call must not count against our instance.
+Datacenters may use the same private addresses. The report of a call to a stand-in can
+arrive after the failover has ended. By then, a local instance may have the stand-in's
+address. The failure of that call must not count against the local instance.
 """
 
 import math
@@ -22,7 +22,10 @@ MAX_FORMER = 20_000
 
 
 class StandIns(Listener):
-    """The current and recently ended stand-ins by address. One per replica."""
+    """The current and recently ended stand-ins, by address.
+
+    Each replica has one object of this class.
+    """
 
     def __init__(self, catalog: Catalog, clock: Clock) -> None:
         self._catalog = catalog

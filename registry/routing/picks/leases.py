@@ -1,9 +1,10 @@
-"""The calls in flight that this replica has picked, each with a lease.
+"""This replica's tracked picks. Each has a lease while its call is in flight.
 
     begin --report---> ended: its id is kept for a while, to recognize a repeated report
       '-----timeout--> expired: a later report finds no call
 
-A call counts as in flight only if its caller asked for a lease, so the count always
+A pick's lease is unrelated to a registration's lease. A call counts as in flight only
+if its caller asked for a lease. Every lease ends or expires, so the count always
 returns to 0. Leases are in memory only, so a restarted replica has none. Each pick's id
 contains an incarnation, which differs in each process, so an id from before a restart
 never matches a new lease.
@@ -21,11 +22,11 @@ from registry.selection.retries import ExpectedRetries
 from registry.state.catalog.commands import Key
 
 MAX_LEASES = 100_000
-# How many ids of reported picks are remembered, to detect repeated reports. The same
-# number of expired leases is remembered.
+# The number of reported picks whose ids are remembered, to detect repeated reports. The
+# same limit applies to the remembered picks whose leases have expired.
 ENDED_KEPT = 10_000
-# Ended leases stay in the expiry heap for a while. The heap is rebuilt when the ended
-# leases outnumber the leases in flight by more than this.
+# When a tracked pick ends, its lease stays in the expiry heap for a while. The heap is
+# rebuilt when these ended leases outnumber the leases in flight by more than SLACK.
 SLACK = 1_000
 # The breaker epoch for instances of other datacenters, which have no breaker here. No
 # real breaker has this epoch, so calls to a remote instance never count for a local
@@ -70,11 +71,13 @@ class PickLease:
 
 
 class PickLeases:
-    """The leases of one replica. Owned by the event loop; each step is O(log n).
+    """The leases of one replica's tracked picks.
 
-    Invariant: ``load`` is the number of leases of an address. The heap ``_ends`` holds
-    each lease in flight once. ``end`` rebuilds the heap when the ended leases in it
-    outnumber the leases in flight by more than ``SLACK``.
+    The event loop owns this object. Each operation is O(log n).
+
+    Invariant: ``load`` returns the number of leases for calls to an address. The heap
+    ``_ends`` holds each lease in flight once. ``end`` rebuilds the heap when the ended
+    leases in it outnumber the leases in flight by more than ``SLACK``.
     """
 
     def __init__(
@@ -92,10 +95,10 @@ class PickLeases:
         self._ended: OrderedDict[str, None] = OrderedDict()
         self._expired: OrderedDict[str, PickLease] = OrderedDict()
         self.retries = ExpectedRetries()
-        # Called with the instance of each lease that ends.
+        # Called with the instance's key whenever the lease of a tracked pick ends.
         self.released: Callable[[Key], None] = lambda _: None
-        # Called when a new lease will expire before all others, so that the expiry task
-        # can wake up earlier.
+        # Called when a new pick's lease will expire before all other leases, so that
+        # the expiry task can wake up earlier.
         self.ends_earlier: Callable[[], None] = lambda: None
 
     @property
@@ -124,7 +127,10 @@ class PickLeases:
         is_ahead: bool = False,
         user: str = "",
     ) -> PickLease:
-        """Begin a lease. Raises Overloaded, without a lease, if there are too many."""
+        """Begin a tracked pick, and return its lease.
+
+        If too many picks are tracked already, raise Overloaded instead.
+        """
         if why := self._held.refusal(user, self._max_leases):
             raise Overloaded(
                 f"{self._max_leases} picked calls are under way through this replica"
@@ -147,13 +153,14 @@ class PickLeases:
         return lease
 
     def holds(self, pick: str) -> bool:
-        """Return whether this replica has a lease with this id."""
+        """Return whether this replica holds a lease for the tracked pick ``pick``."""
         return pick in self._in_flight
 
     def lease_of(self, pick: str) -> PickLease | None:
-        """Return the lease with this id, also if it has expired lately.
+        """Return the lease of a tracked pick, even if it has expired recently.
 
-        A call that hangs outlasts its lease, and must still count for its version.
+        A hanging call outlasts its pick's lease, but must still count for the version
+        of the instance that was called.
         """
         return self._in_flight.get(pick) or self._expired.get(pick)
 
@@ -162,15 +169,15 @@ class PickLeases:
 
         Returns None if a replica of an older version made the pick, because then only
         that replica knows the service. A forged id with the wrong service does no harm,
-        as no replica has a lease with that id.
+        because no replica tracks a pick with that id.
         """
         issuer = self.issuer(pick)
         if issuer is None:
             return ""
         service = pick.rpartition(".")[0].rpartition(".")[2].partition(":")[2]
         if not service and issuer == self._node_id:
-            # This replica made the pick while it ran an older version, so the lease
-            # ended with the restart.
+            # This replica made the pick while it still ran an older version. It has
+            # restarted since, and so no longer tracks the pick.
             return ""
         return service.replace(",", ".") or None
 
@@ -182,7 +189,10 @@ class PickLeases:
         return pick in self._ended
 
     def end(self, pick: str) -> PickLease | None:
-        """End the lease of a reported call; None if there is none."""
+        """End the lease of a reported pick, and return the lease.
+
+        Return None if the pick is not in flight.
+        """
         lease = self._in_flight.get(pick)
         if lease is None:
             return None
@@ -198,7 +208,7 @@ class PickLeases:
         return lease
 
     def expire(self, now_s: float) -> list[PickLease]:
-        """End the leases whose time is up, and return them."""
+        """End the tracked picks whose time is up, and return their leases."""
         expired = []
         while self._ends and self._ends[0][0] <= now_s:
             _, pick = heapq.heappop(self._ends)
@@ -212,7 +222,10 @@ class PickLeases:
         return expired
 
     def issuer(self, pick: str) -> str | None:
-        """Return the id of the replica that made a pick; None if the id is invalid."""
+        """Return the id of the replica that made a pick.
+
+        Return None if the pick's id is invalid.
+        """
         node_id, _, rest = pick.rpartition(".")[0].rpartition(".")
         number = pick[pick.rfind(".") + 1 :]
         is_whole = bool(node_id and rest) and number.isascii() and number.isdigit()

@@ -80,7 +80,7 @@ class PermitExchange:
         )
 
     async def run(self) -> None:
-        """Send until cancelled."""
+        """Send the queued transfers until cancelled."""
         while True:
             command = self.take()
             if command is None:

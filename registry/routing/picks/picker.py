@@ -95,10 +95,10 @@ class Picker:
         leases.released = self.pools.released
 
     def pick(self, wanted: PickRequest, user: str = "") -> Picked:
-        """Pick an instance. A lease, if requested, counts against ``user``'s quota.
+        """Pick an instance. A tracked pick counts against ``user``'s quota.
 
         Raises UnknownService, NoAvailableInstance, InvalidField (the balancing policy
-        needs a routing key), or Overloaded (too many leases).
+        needs a routing key), or Overloaded (too many tracked picks).
         """
         choice = self._choose(wanted)
         picked = self._picked(choice, wanted, user)
@@ -110,9 +110,9 @@ class Picker:
     def plain(self, name: str) -> PickPool | None:
         """Return the pool for plain round-robin picks; None if a full pick is needed.
 
-        A full pick is needed while an instance gets trial calls, is in slow start or is
-        skipped, while all instances are ejected, and if routes or another balancing
-        policy decide.
+        A full pick is needed in three cases. Some instance gets trial calls, is in slow
+        start or is skipped. Or all instances are ejected. Or the service has routes, or
+        a balancing policy other than round robin.
         """
         if name in self._permits:
             return None
@@ -133,7 +133,7 @@ class Picker:
         return None if service.has_skipped else pool
 
     def picked_plainly(self, name: str, index: int, instance: Instance) -> Picked:
-        """Build the result for an instance taken from the pool that ``plain`` gave."""
+        """Build the result of a pick from the pool that ``plain`` has returned."""
         weight = float(instance.registration.weight or 1)
         retry = self._catalog.policies.in_force(name).retry
         return Picked(name, index, ROUND_ROBIN, instance, weight, retry)
@@ -231,9 +231,10 @@ class Picker:
             return None
         if service.is_stale:
             # The cached pools are out of date. Use them only if the chosen instances
-            # belong to the share of the traffic split that was drawn for this call, or,
-            # during a canary release, to the proven versions. In all other cases return
-            # None, so that the pick is repeated with current pools.
+            # belong to the share of the traffic split that was drawn for this call.
+            # During a canary release, instances of the old, proven versions are
+            # acceptable too. In all other cases return None, so that the pick is
+            # repeated with current pools.
             is_meant = usual.share == share or (at.split.is_release and not usual.risk)
             if usual.is_panic or not is_meant:
                 return None
@@ -268,8 +269,8 @@ class Picker:
         try:
             lease = self._lease(instance, deal.lease_s(now_s), now_s, is_permit=True)
         except Overloaded:
-            # There is no room for another lease. A trial call needs one, so make an
-            # ordinary pick instead.
+            # A trial call must be a tracked pick, but there is no room to track another
+            # pick. So make an ordinary pick instead.
             return None
         self._permits.use(deal)
         share = at.trial_share(instance, drawn, key) or 0

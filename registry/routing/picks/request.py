@@ -30,9 +30,10 @@ class PickRequest:
     filters: InstanceFilter = EVERY
     # Attributes of the call, for the routes of the service's policy.
     attributes: Mapping[str, str] = field(default_factory=dict)
-    # Service ids or addresses (``host:port``) that were tried already.
+    # The ids or addresses (``host:port``) of the instances that were already tried.
     exclude: frozenset[str] = frozenset()
-    # How many instances to name: the one to call, and others in case it fails.
+    # How many instances to return: the instance to call, plus fallbacks in case it
+    # fails.
     count: int = 1
     # How long the call counts as in flight without a report. With 0, it is not counted.
     lease_ms: int = 0
@@ -57,8 +58,9 @@ class Picked(msgspec.Struct, frozen=True, gc=False):
     """The instance to call, and what the caller should know about it."""
 
     service: str
-    # The log index of the service's last change that the pick considered. It can lag
-    # for a moment, as the instances of large services are cached (`pools.py`).
+    # The log index of the service's last change, as far as this pick knew. The index
+    # can lag for a moment, because the instances of large services are cached
+    # (`pools.py`).
     index: int
     policy: str
     instance: Instance
@@ -66,8 +68,8 @@ class Picked(msgspec.Struct, frozen=True, gc=False):
     retry: Retry
     # True if ejected instances were candidates too, as too few others are left.
     is_panic: bool = False
-    # The leased calls in flight to the instance, including this one. None if the pick
-    # has no lease and the balancing policy does not use this number.
+    # The number of tracked calls in flight to the instance, including this call. None
+    # if this pick is not tracked and the balancing policy does not use this number.
     in_flight: int | None = None
     alternates: tuple[Instance, ...] = ()
     lease: PickLease | None = None

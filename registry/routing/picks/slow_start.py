@@ -1,9 +1,9 @@
 """Records when each instance became available, which is when its slow start begins.
 
 An instance becomes available when it registers, becomes healthy, or its breaker closes.
-The recorded time is when this replica applied that change, by its own clock. Instances
-from before the replica's start or from a snapshot get no slow start, as their time is
-not known.
+The recorded time is when this replica applied that change, by its own clock. That time
+is unknown for an instance that was available before the replica started, or that was
+loaded from a snapshot. Such an instance gets no slow start.
 """
 
 from registry.model import ServiceName, Status
@@ -14,7 +14,7 @@ from registry.state.catalog.records import key_of
 
 # The longest slow start that a policy can set. Start times older than this are dropped.
 MAX_S = 3_600.0
-# Expired start times are dropped each time that this many new times have been added.
+# The expired start times are dropped once for every CLEAN_EACH new start times.
 CLEAN_EACH = 1_000
 
 
@@ -46,7 +46,7 @@ class SlowStart(Listener):
         return self._since.get(key)
 
     def policy_changed(self, name: ServiceName) -> None:
-        """Begin or stop tracking a service, as its policy turns slow start on or off.
+        """Begin or stop tracking a service when its policy turns slow start on or off.
 
         Instances that are already available when tracking begins get no slow start.
         """

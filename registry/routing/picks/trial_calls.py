@@ -17,15 +17,17 @@ in the whole cluster. A permit has these states:
    that, the leader begins a new round with new permits.
 2. **A call that passed frees its permit,** so a single permit can close the breaker. As
    the instance is known to respond, the next call may begin as late as the third
-   quarter of the round. That call's lease ends with the round.
+   quarter of the round. The time limit of that call (its pick's lease) ends with the
+   round.
 3. **A replica with callers and no idle permit asks the other replicas.** A replica that
    has had no caller for a quarter of the round hands over its permits.
 
 A replica that was stopped, was partitioned or has just started may apply a transition
-late. Its permits would then overlap with the next round, or were already used before
-its restart, so it takes no part in that round. A replica that has kept up with the log
-for ``LATE_S`` without a break lags by at most ``LATE_S``, and the leader waits that
-much longer before it begins the next round.
+late. Its calls could then overlap with the next round, or it may have used its permits
+already before a restart. So such a replica takes no part in the transition's round. A
+replica that has kept up with the log for ``LATE_S`` without a break lags by at most
+``LATE_S``. The leader therefore waits an extra ``LATE_S`` before it begins the next
+round.
 """
 
 import math
@@ -155,9 +157,9 @@ class TrialPermits(Listener):
         """
         deal.left -= 1
         # Do not ask other replicas for more permits until this call is reported,
-        # because a caller that never reports would waste them all. But a client that
-        # fetched its permit for a trial call in advance might not make that call. In
-        # that case, ask again after ``ASK_EACH_S``.
+        # because a caller that never reports would waste them all. The exception is a
+        # client that has fetched its permit in advance (``is_ahead``), and so might
+        # never make the call. In that case, ask again after ``ASK_EACH_S``.
         deal.asks_from_s = self._clock.now_s() + ASK_EACH_S if is_ahead else math.inf
 
     def ended(self, lease: PickLease, counts: Counts) -> None:
@@ -198,7 +200,7 @@ class TrialPermits(Listener):
                 )
 
     def changed(self, keys: list[Key]) -> None:
-        """Take the permits from a breaker's transition, and drop outdated permits."""
+        """Accept the permits that a breaker hands out, and drop outdated permits."""
         if not self._deals and not self._catalog.breakers:
             return  # The usual case. This runs for each registration.
         for key in keys:

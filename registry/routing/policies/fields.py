@@ -52,7 +52,7 @@ def many(item: Kind[Any], max_items: int) -> Kind[tuple[object, ...]]:
 
 
 def once_each(item: Kind[Any], max_items: int) -> Kind[tuple[object, ...]]:
-    """Return a validator for a list, which also removes duplicates."""
+    """Return a list validator that also removes duplicate items."""
     return many(item, max_items).then(lambda items: tuple(dict.fromkeys(items)))
 
 
@@ -89,8 +89,8 @@ def struct(
     defaults = {f.name: f.default for f in described}
     kinds = {field.name: field.kind for field in table}
     names = Names(kinds)
-    # The names of nested fields, to suggest the right path for a field that was written
-    # one level too high.
+    # The names of nested fields. If a user writes a nested field at this outer level by
+    # mistake, the error can suggest the right path.
     deeper = Names(
         [],
         also={

@@ -71,7 +71,7 @@ _STATUS = re.compile(r"[1-5](?:xx|[0-9][0-9])")
 
 
 def read(document: object, name: str) -> Policy | list[str]:
-    """Return the policy of a service from a decoded document, or its mistakes."""
+    """Return the policy in a decoded document, or a list of the document's mistakes."""
     if not isinstance(document, dict):
         return ["the policy must be a JSON object"]
     mistakes: list[str] = []

@@ -1,6 +1,6 @@
-"""Finds the service that gets a route's calls.
+"""Finds the service that actually receives the calls that match a route.
 
-That is needed to report each version's share of the calls.
+The registry must know this service in order to show each version's share of the calls.
 """
 
 from registry.limits.budgets.pacer import Lane
@@ -32,8 +32,8 @@ async def paced_taker(
 def within(name: str, found: Destination | None) -> Destination | None:
     """Return ``found`` if it is the service ``name`` in any datacenter, else None.
 
-    The versions of a failover service with another name must not be shown: its `v2` has
-    nothing to do with this service's `v2`, and the token may lack the permission to
-    discover it.
+    If the calls fail over to a service with another name, that other service's versions
+    must not be shown. Its `v2` has nothing to do with this service's `v2`, and the
+    token may lack the permission to discover the other service.
     """
     return found if found and plain_name(found.name) == plain_name(name) else None

@@ -77,7 +77,7 @@ def version_text(version: str) -> str:
 
 
 def receivers(shares: Mapping[str, float]) -> str:
-    """Name the versions that get calls."""
+    """Return a phrase that lists the versions that get calls."""
     names = [version_text(version) for version in sorted(shares)]
     return in_words(names) if len(names) <= MAX_NAMED else listed(names, MAX_NAMED)
 

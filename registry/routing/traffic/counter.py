@@ -63,15 +63,16 @@ VERSIONS_BYTES, INSTANCES_BYTES = 192 * 1024, 96 * 1024
 RELEASE_LEAD_S, SEVERAL_LEAD_S = 120.0, 60.0
 # Counts that have waited longer than this to be written are dropped.
 MAX_WAIT_S = 300.0
-# The most versions and instances of one service that a round writes.
+# For one service, a round writes the counts of at most this many versions and
+# instances.
 MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
 # If a service has more versions than this, its latencies by routing key are left out,
 # as they could make a command too large.
 MAX_WITH_KEY_LATENCIES = 4
-# Calls are counted by routing key for at most MAX_WITH_KEYS services. A service with a
-# running release may exceed that limit, up to MAX_RELEASES_WITH_KEYS services. Counting
-# by key makes a service's counts ten times larger, so without a limit these counts
-# would use up the budget of the other services.
+# Calls are counted by routing key for at most MAX_WITH_KEYS services. For services with
+# a running release, the limit is MAX_RELEASES_WITH_KEYS instead. Counting by routing
+# key makes a service's counts ten times larger, so without a limit these counts would
+# use up the budget of the other services.
 MAX_WITH_KEYS, MAX_RELEASES_WITH_KEYS = 50, 500
 # The approximate memory of one service's unwritten counts by routing key.
 KEYS_BYTES = 40_000
@@ -206,9 +207,9 @@ class CallCounter:
     ) -> None:
         """Count calls to an instance.
 
-        ``sample_ms`` has the latencies of some of the calls. ``first`` has the first
-        tries, including rejected and given-up tries, which are not among ``calls``. It
-        is None if the report has no such details.
+        ``sample_ms`` has the latencies of some of the calls. ``first`` counts the first
+        tries. Unlike ``calls``, it includes rejected and given-up tries. ``first`` is
+        None if the report has no details about first tries.
         """
         pending = self._versions.get(key[0])
         own = pending and pending.counts.get(version)
@@ -316,8 +317,8 @@ class CallCounter:
     def _has_versions(self, name: ServiceName) -> bool:
         """True if a service has routes, or instances of several versions.
 
-        ``_new_version`` calls this only once per round, so that first tries are counted
-        for all versions or for none.
+        ``_new_version`` calls this only once per round, so that the calls' first tries
+        are counted either for all versions of the service or for none of them.
         """
         if self._catalog.policies.in_force(name).routes:
             return True
@@ -518,6 +519,6 @@ class CallCounter:
         return self._clock.now_s() - pending.since_s > MAX_WAIT_S
 
     def _times_ms[K](self, pending: _Pending[K]) -> tuple[int, int]:
-        """Return how long the counts were collected, and how late they are written."""
+        """Return the time span that the counts cover, and how late they are written."""
         span_ms = max(1, int((self._clock.now_s() - pending.since_s) * 1000))
         return span_ms, max(0, span_ms - int(ROUND_S * 1000)) * pending.is_late

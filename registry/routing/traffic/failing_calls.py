@@ -5,9 +5,10 @@ seconds. A *streak* begins with a round in which a caller's calls fail, and last
 the calls of any caller keep failing. A streak becomes an outage when all of this holds:
 
 1. Most calls have failed for a minute, with more than a few errors. The calls after
-   that minute also fail, so a burst of errors cannot outweigh a few later successes.
-2. Nearly all calls fail, both in total and for the average caller. So a busy caller
-   that is broken cannot outweigh a quiet caller that works.
+   that minute must fail too. Otherwise a burst of errors could outweigh a few later
+   successes.
+2. Nearly all calls fail, both in total and for the average caller. This way, a busy
+   caller that is broken cannot outweigh a quiet caller that works.
 3. A second caller also has errors. If only one caller has errors, the service must
    respond with 5xx or hang, and no other caller may have had successes lately.
 
@@ -59,12 +60,12 @@ JUDGE_EACH_MS = 5_000
 # Hung calls count as having replaced the successes if the successes have fallen to
 # FALLEN_SHARE of their usual rate, and the hung calls have grown by GROWN_FACTOR.
 FALLEN_SHARE, GROWN_FACTOR = 0.25, 2
-# Overdue calls count as stuck once no call has succeeded for STUCK_MS. MIN_STUCK stuck
-# calls are an outage.
+# Overdue calls count as stuck once no call has succeeded for STUCK_MS. If at least
+# MIN_STUCK calls are stuck, the service has an outage.
 STUCK_MS, MIN_STUCK = 120_000, 3
 
-# The recent batches of counts (rounds) of one caller, oldest first, each with its end
-# time.
+# One caller's recent batches of counts (*rounds*), oldest first. Each batch is paired
+# with its end time.
 Rounds = Sequence[tuple[int, CallCounts]]
 
 
@@ -72,8 +73,8 @@ class _Streak(Struct, gc=False):
     # When the first batch of failing calls in this streak was written.
     first_ms: int
     judged_ms: int
-    # Since when most calls of all callers have failed. A single caller may have been
-    # failing long before that.
+    # The time since which most calls have failed, taking all callers together. A single
+    # caller may have been failing long before that.
     failing_ms: int
     # When a call last succeeded, or the streak began.
     passed_ms: int
@@ -119,7 +120,7 @@ class FailingCalls:
         return self.waits[service].since_ms if is_stuck else 0
 
     def stuck(self, service: str, now_ms: int, least_ms: int = STUCK_MS) -> int:
-        """Return the mean number of waiting overdue calls since the last success.
+        """Return how many overdue calls were waiting on average since the last success.
 
         The result is 0 until the calls have been overdue for ``least_ms``.
         """
@@ -138,9 +139,10 @@ class FailingCalls:
         """
         service = counts.key[0]
         if wait := self.waits.get(service):
-            # A success restarts the wait, but ends the wait only after LAG_MS. The
-            # reason is that the success may have happened before the call became
-            # overdue, and have been reported late.
+            # A success restarts the wait's timer. But a success removes the wait only
+            # if the last call became overdue more than LAG_MS ago. Otherwise the
+            # success may have happened before the call became overdue, and have been
+            # reported late.
             if has_passed := counts.calls > counts.errors + counts.given_up:
                 wait.since_ms, wait.total_ms = at_ms, 0.0
             if _is_over(wait, at_ms) or (
@@ -225,7 +227,8 @@ def _judge(
     hangs = at_ms - streak.passed_ms >= MIN_DURATION_MS
     if hangs and any(one.hung or one.timeouts for one in samples):
         # A caller that waits forever sends no more reports, so the service has looked
-        # healthy until now. Therefore date the failures from the last success.
+        # healthy until now. Therefore assume that the failures began at the time of the
+        # last success.
         streak.failing_ms = min(streak.failing_ms, streak.passed_ms)
     if not (hangs := hangs or _have_replaced_successes(callers, at_ms, usual)):
         samples = [replace(one, hung=0, timeouts=0) for one in samples]

@@ -16,8 +16,8 @@ from registry.state.catalog.commands import Key, TryCounts, VersionTries
 
 # A new version or a new instance is not blamed for being slow during this warm-up time.
 WARM_UP_MS = 30_000
-# A prime modulus that mixes the bits of a CRC. CRC is linear, so with its low bits
-# alone, the same instances would share a group in every step of a release.
+# A prime modulus that mixes the bits of a CRC. CRC is linear. If only its low bits were
+# used, the same instances would end up in a group together in every step of a release.
 _MIX = 65_521
 
 

@@ -188,8 +188,8 @@ class LastMinute(Listener):
                 failed[address] = failed.get(address, 0) + count + given_up
         ranked = [(-n, a, v) for v, failed in errors.items() for a, n in failed.items()]
         sums = {(a, v): _Sum(_NO_KEY) for _, a, v in sorted(ranked)[:limit]}
-        # Calculate each instance's rate over the time window of its whole version, as a
-        # single instance may be called rarely.
+        # For each instance's rate, use the time window of all calls to the instance's
+        # version, because a single instance may be called rarely.
         weighted = (
             each
             for version, found in rounds.items()

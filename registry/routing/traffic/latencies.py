@@ -36,7 +36,7 @@ _place_of, _bucket_at = partial(bisect, _BOUNDS_MS), list(BUCKETS).__getitem__
 # Cached, as a report's latencies are added to several histograms in a row.
 @lru_cache(1)
 def buckets_of(sample_ms: tuple[float, ...]) -> tuple[int, ...]:
-    """Return ``bucket_of`` for each latency, several times faster."""
+    """Like calling ``bucket_of`` for each latency, but several times faster."""
     return tuple(map(_bucket_at, map(_place_of, sample_ms)))
 
 

@@ -50,9 +50,9 @@ DEFER_MS = int(DEFER_S * 1000)
 # The longest that a replica may sleep, in total, while it writes one round of counts.
 # This must fit into the extra second in COMPLETE_MS.
 RESTS_S = 0.5
-# MAX_COMMANDS is the most commands that a replica writes in one round. MAX_KEPT is the
-# most commands that it keeps, from all replicas together. That is enough for a minute
-# of commands from the largest possible cluster, including read replicas.
+# A replica writes at most MAX_COMMANDS commands in one round. It keeps at most MAX_KEPT
+# commands, counting those from all replicas. MAX_KEPT is enough for a minute of
+# commands from the largest possible cluster, including read replicas.
 MAX_COMMANDS, MAX_KEPT = 4, 1_100
 # The approximate memory of one service, and of one caller's counts from one round.
 SERVICE_BYTES, COUNTED_BYTES = 350, 800
@@ -73,7 +73,8 @@ class Calls(NamedTuple):
     # Hung and overdue calls are not among the errors, but timeouts are.
     hung: int = 0
     timeouts: int = 0
-    # How many of ``hung`` have waited for minutes, while no call has succeeded.
+    # How many of the ``hung`` calls have waited for minutes, during which no call has
+    # succeeded.
     stuck: int = 0
     # The most common kind of error; see ``Traffic.commonest_error``.
     commonest: str = ""
@@ -90,12 +91,13 @@ class Calls(NamedTuple):
 
 
 class BadCalls(NamedTuple):
-    """One caller's calls to a service since the calls began to go bad.
+    """One caller's calls to a service, in a time when the calls have gone bad.
 
-    Only the calls of the last minute are included.
+    The counts begin when the calls began to go bad, but at most one minute ago.
     """
 
-    # When the calls began to go bad; 0 if that was before this replica's records begin.
+    # When the calls began to go bad. 0 if that time is earlier than this replica's
+    # oldest records.
     since_ms: int
     total: int
     bad: float
@@ -360,9 +362,10 @@ class TrafficMeter(Listener):
     def failed(
         self, service: str, keys: Iterable[DependencyKey] | None = None
     ) -> Calls:
-        """Count the last minute's calls and failures of a service, or of some callers.
+        """Count a service's calls and failures in the last minute.
 
-        If no call of the service has failed, all counts are 0, even the total.
+        With ``keys``, count only the calls from those callers. If no call to the
+        service has failed, all counts are 0, even the total.
         """
         stuck = self.failing.stuck(service, self._clock.wall_ms())
         if service not in self._errors and not stuck:
@@ -383,7 +386,7 @@ class TrafficMeter(Listener):
         return self.failing.stuck(service, self._clock.wall_ms(), COMPLETE_MS)
 
     def overdue_ms(self, service: str) -> int:
-        """Return after how long a call of this service is overdue; 0 if unknown."""
+        """Return how long a call may wait before it is overdue; 0 if unknown."""
         catalog = self._context.catalog
         longest_ms = self.usual.longest_ms(service, self._clock.wall_ms())
         may_wait_ms = catalog.policies.in_force(service).may_wait_ms
@@ -417,7 +420,8 @@ class TrafficMeter(Listener):
     def works(self, key: DependencyKey, since_ms: int) -> bool:
         """True if one caller's calls to a service have worked since ``since_ms``.
 
-        The first counts after that time are skipped, as they include earlier calls.
+        Counts that were written just after ``since_ms`` are skipped, because they
+        include calls from before that time.
         """
         c = self._sum(key, since_ms + COMPLETE_MS)
         bad = c.errors + c.given_up + c.overdue + _slow_in(c)

@@ -13,8 +13,8 @@ from msgspec import Struct
 
 from registry.state.catalog.commands import CallCounts, DependencyKey
 
-# The most dependencies that are tracked. Beyond that, the dependency whose last bad
-# call is the oldest is forgotten.
+# The maximum number of dependencies that are tracked. Beyond that, the dependency that
+# has gone longest without a bad call is forgotten.
 MAX_ONSETS = 20_000
 # A dependency whose calls work again is forgotten this long after its last bad call. A
 # dependency that has no calls keeps its onset, as nothing shows that it has recovered.
@@ -75,9 +75,10 @@ class Onsets:
 
 
 def _evidence(usual: float, calls: int, bad: float) -> float:
-    """Return the log-likelihood ratio of a clearly higher share of bad calls.
+    """Return the log-likelihood ratio for a clear rise in the share of bad calls.
 
-    It compares how well that share and the ``usual`` share explain these calls.
+    The ratio says how much better a clearly higher share explains these calls than the
+    ``usual`` share does.
     """
     usual = max(usual, LEAST_SHARE)
     higher = min(0.95, 2 * usual + 0.1)

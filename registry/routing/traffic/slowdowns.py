@@ -28,9 +28,9 @@ from registry.wire.times import time_of
 # A call is slow if it takes this many times the usual p95, and at least this long.
 FACTOR, FLOOR_MS = 4, 250
 MIN_CALLS, MIN_DURATION_MS = 10, 90_000
-# A caller is forgotten after this time without a call. For the same length of time,
-# slow calls are compared with the usual latency from before the slowdown, even if that
-# latency had been measured for only a minute.
+# KEPT_MS has two uses. A caller is forgotten after this long without a call. And for
+# this long after a slowdown has begun, calls are still compared with the usual latency
+# from before the slowdown, even if that latency had been measured for only a minute.
 KEPT_MS = 1_800_000
 
 
@@ -55,8 +55,8 @@ class Slowdowns(Listener):
     def __init__(self, traffic: TrafficMeter) -> None:
         self._traffic = traffic
         self._paces: OrderedDict[DependencyKey, _Pace] = OrderedDict()
-        # The callers whose calls have become slow (their ``since_ms`` is set). A survey
-        # of all services reads only these.
+        # The callers whose calls have become slow (their ``since_ms`` is set). A search
+        # for the slow services needs to read only these callers.
         self._slowed: set[DependencyKey] = set()
 
     def restored(self) -> None:
@@ -75,7 +75,7 @@ class Slowdowns(Listener):
 
     def _follow(self, pace: _Pace, counts: CallCounts, at_ms: int) -> None:
         if at_ms - pace.since_ms > KEPT_MS:
-            # Refresh the usual latency, except during a recent slowdown. The traffic
+            # Refresh the usual latency, unless a slowdown began recently. The traffic
             # meter may already have included this batch of counts in the usual latency,
             # but that matters little.
             usual = self._traffic.usual.of(counts.key[0])
@@ -111,7 +111,7 @@ class Slowdowns(Listener):
         return Slowness(p95_ms, first.usual_ms, time_of(first.since_ms))
 
     def calls(self, key: DependencyKey) -> BadCalls | None:
-        """Return one caller's calls if they have become slow, even if only just now."""
+        """Return one caller's calls if they have become slow, however recently."""
         if (pace := self._paces.get(key)) is None or not pace.since_ms:
             return None
         latencies = self._traffic.last_minute(key[0], [key]).latencies

@@ -17,7 +17,8 @@ class VersionSplit(NamedTuple):
 
     # The conditions that all shares have in common, besides their version.
     conditions: Subset
-    # Each version's percentage of the calls, in the order of the split's shares.
+    # The conditions, other than the version, that are common to every share of the
+    # split.
     pcts: dict[str, float]
 
 
@@ -45,7 +46,7 @@ def with_default_route(policy: Policy, route: Route | None) -> Policy:
 
 
 def without_split(policy: Policy) -> Policy:
-    """Remove the split between versions, but keep conditions that all shares have."""
+    """Remove the split between versions, but keep its shares' common conditions."""
     if (split := split_of(policy)) is None:
         return policy
     route = None if split.conditions == Subset() else Route(subset=split.conditions)

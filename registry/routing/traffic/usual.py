@@ -36,7 +36,7 @@ HISTORY_BYTES = 2_500
 
 
 class Usual(NamedTuple):
-    """The usual calls of a service."""
+    """The usual latency and the usual rates of a service's calls."""
 
     p95_ms: float
     # The successful calls and the hung calls per minute. Timeouts count as hung.

@@ -7,12 +7,12 @@ cube is from Suresh et al., "C3: cutting tail latency in cloud data stores", 201
 
 Each pick draws three instances. The first is drawn by weight, and gets the call unless
 one of the other two (its *rivals*) is much cheaper. Two kinds of instances look cheap
-without being better, so ``_rivals`` leaves them out, unless the first draw clearly
-hangs, is slow or fails:
+without being better. ``_rivals`` leaves them out, unless the instance that was drawn
+first clearly hangs, is slow or fails. The two kinds are:
 
 - An instance that refuses calls at once has a low latency, and no calls in flight. A
   404 may be a normal response, so only a comparison with the other instances shows
-  whether an instance returns too many.
+  whether an instance returns too many 404s.
 - An instance with a low weight has had few calls. So it is idle, and has seen neither
   latency peaks nor errors.
 
@@ -43,15 +43,17 @@ TOLERANCE = 2.0
 # Added to each latency, so that differences smaller than this are ignored as noise.
 NOISE_S = 0.005
 # The instance that was drawn first gets a trial call, whatever its cost, if none of its
-# calls has been reported for a while. "A while" means both TRIAL_AFTER_S seconds and
-# TRIAL_AFTER_CALLS calls to other instances.
+# calls has been reported for a while. That means that TRIAL_AFTER_S seconds have
+# passed, and that other instances have had TRIAL_AFTER_CALLS calls. These trial calls
+# are unrelated to those of circuit breakers.
 TRIAL_AFTER_S, TRIAL_AFTER_CALLS = 12.0, 30
 # An untracked pick does not count in the load, and its result may never be reported. So
 # up to this many untracked picks per instance count as calls in flight, until the
 # result of a later pick arrives.
 MAX_UNREPORTED = 32
-# Costs decay only when results arrive. So all records are reset if this many picks
-# beyond MAX_UNREPORTED are made without any result.
+# Costs decay only when results arrive. So all records are reset once this many picks
+# have been made without any result. Only the picks beyond an instance's MAX_UNREPORTED
+# are counted.
 FORGOTTEN_AFTER = 100
 # The success rate is a moving average over about this many calls.
 RATE_CALLS = 16
@@ -61,13 +63,14 @@ BAD_RATE_CALLS = 32
 # If two instances' rates of successes or of bad calls differ by less than this, the
 # difference is ignored as noise.
 RATE_NOISE = 0.2
-# The mean latency is taken over this many calls. With 8, one outlier would override the
-# weights.
+# The mean latency is taken over this many calls. If it were only 8 calls, a single
+# outlier would override the instances' weights.
 MEAN_CALLS = 16
-# An instance's weight says how many results to expect from it. Once this many of them
-# are missing, the instance counts as silent, which means that it may hang.
+# An instance's weight determines how many call results to expect for it. Once
+# SILENT_AFTER of the expected results are missing, the instance counts as silent, which
+# means that it may hang.
 SILENT_AFTER = 8
-# Below this success rate, an instance refuses nearly all calls.
+# An instance with a success rate below this is considered to refuse nearly all calls.
 MIN_RATE = 0.1
 
 
@@ -80,9 +83,9 @@ class _Record:
     at_s: float = 0.0
     at_call: int = 0
     is_on_trial: bool = False
-    # The share of calls that were "ok", and how many calls that share is based on. It
-    # starts with one assumed success, so that a first 404 does not look like refusing
-    # all calls.
+    # The share of calls that were "ok", and the number of calls that this share is
+    # based on. Both start with one assumed success, so that a single 404 at the start
+    # does not make the instance seem to refuse all calls.
     success_rate: float = 1.0
     rated: int = 1
     bad_rate: float = 0.0
@@ -97,8 +100,8 @@ class _Record:
         The mean latency of this instance is compared with the peak latency of
         ``other``.
         """
-        # Refusals are fast, so discount the speed that ``other`` gains by refusing more
-        # calls.
+        # Refusals are fast, so ``other`` may look faster only because it refuses more
+        # calls. Discount that advantage.
         discount = 1 - max(0.0, self.success_rate - other.success_rate)
         mean_s = sum(self.last_s) / len(self.last_s)
         return (
@@ -214,7 +217,7 @@ class Adaptive(BalancingPolicy):
                 yield rank
 
     def _is_silent(self, pool: Pool, rank: int) -> bool:
-        """True if an instance's picks get no results, while other instances' do."""
+        """True if results arrive for other instances, but none for this one's picks."""
         record = self._record(pool.ids[rank])
         missed = (self._calls - record.at_call) * pool.weights[rank] / pool.sums[-1]
         return missed > SILENT_AFTER and bool(record.picked_s)

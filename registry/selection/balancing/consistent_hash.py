@@ -1,4 +1,4 @@
-"""Gives a key the same instance on every replica. O(log n), and stateless."""
+"""Gives a routing key the same instance on every replica. O(log n), and stateless."""
 
 from typing import ClassVar
 

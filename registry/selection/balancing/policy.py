@@ -1,21 +1,21 @@
-"""What all balancing policies share: candidates, pools and the base class.
+"""The common parts of all balancing policies: candidates, pools and the base class.
 
-A policy object picks from the pools of one service, or one subset of it, as they
-change. Unrelated pools need separate policy objects, because each change of pool costs
-O(n log n), and the rotation of one pool would carry over to the other. An object is
-used by one thread.
+A policy object serves one service, or one subset of a service. When the instances
+change, the same object picks from the new pool. Unrelated pools need separate policy
+objects, because each change of pool costs O(n log n), and the rotation of one pool
+would carry over to the other. An object is used by one thread.
 
 All policies keep these rules (`tests/unit/registry/selection/balancing/contract.py`
 tests them):
 
 - A candidate without a positive, finite weight is never picked, unless no candidate has
-  such a weight. Then all count the same.
+  such a weight. In that case, all candidates have equal weight.
 - A pick takes O(1) or O(log n), except for the first one from a pool.
 - After a change of the pool, each candidate (identified by its id) keeps its position
   in the rotation. So no candidate is picked twice in one rotation, and a new candidate
   is not flooded with calls.
 - Memory is bounded by the pool.
-- The same pools, loads, keys and random numbers give the same picks.
+- The same pools, loads, routing keys and random numbers give the same picks.
 """
 
 import math
@@ -42,7 +42,8 @@ class Candidate:
 
     # Unique in its pool: ``host:port``.
     id: str
-    # Relative to the others, and already reduced by slow start.
+    # The weight, relative to the other candidates. Slow start has already been applied
+    # to it.
     weight: float
 
 
@@ -104,7 +105,7 @@ class Pool:
 class BalancingPolicy(ABC):
     """The base class of balancing strategies. An object is used by one thread."""
 
-    # Whether each pick must have a key.
+    # Whether each pick must have a routing key.
     needs_key: ClassVar[bool] = False
 
     def __init__(self, random: Random) -> None:

@@ -1,4 +1,4 @@
-"""The ring for consistent hashing: a key has the same owner on every replica.
+"""The ring for consistent hashing: a routing key has the same owner on each replica.
 
 Multi-probe consistent hashing (Appleton, O'Reilly: "Multi-probe consistent hashing",
 2015): a key is hashed to several probes. Each instance id has points on the ring, and
@@ -35,11 +35,12 @@ from struct import Struct
 # The number of points on the ring for each id. With 16, the keys would hardly be spread
 # more evenly, and sorting would take a third longer.
 POINTS = 12
-# Probes per key. One digest holds this many 32-bit numbers.
+# The number of probes per routing key. One digest holds this many 32-bit numbers.
 PROBES = 16
 # The minimum weight, relative to the heaviest id. Lower weights are raised to this
-# minimum, because larger differences make the search slow. Only when a weight is raised
-# does one id's weight affect unrelated keys.
+# minimum, because larger differences make the search slow. If a weight is raised in
+# this way, one id's weight can affect unrelated routing keys. That happens in no other
+# case.
 LIGHTEST = 1 / 16
 # This limit lets a 32-bit position and its id's number fit in one float. Floats sort
 # three times as fast as pairs.
@@ -53,7 +54,8 @@ _probes = Struct(f"<{PROBES}I")
 class Ring:
     """An immutable hash ring. It takes O(n log n) to build, and O(log n) to search.
 
-    Invariant: the owner of a key depends on ids and weights, not on their order.
+    Invariant: the owner of a routing key depends on ids and weights, not on their
+    order.
     """
 
     def __init__(self, ids: Sequence[str], weights: Sequence[float]) -> None:
@@ -80,14 +82,15 @@ class Ring:
         self._weights = [max(weights[rank], least) for rank in self._order]
 
     def owner(self, key: str) -> int:
-        """Return the index of the id that a key belongs to."""
+        """Return the index of the id that a routing key belongs to."""
         # Convert the probes to floats, as comparing floats with integers takes twice as
         # long.
         probes, points = tuple(map(float, _hashed(key, _probes))), self._points
         gaps = [points[bisect_left(points, probe)] - probe for probe in probes]
         nearest = min(gaps)
-        # A probe is a whole number, so the distance keeps the point's fractional part,
-        # which encodes the id.
+        # The fractional part of a point encodes its instance's id. A probe is a whole
+        # number, so the distance from the probe to the point has the same fractional
+        # part.
         number = int(nearest % 1.0 * MAX_IDS)
         if not self._is_even:
             number = self._weighted_owner(
@@ -120,6 +123,6 @@ class Ring:
 
 def _hashed(text: str, numbers: Struct) -> tuple[int, ...]:
     """Hash a text to several positions on the ring."""
-    # Keys from URLs may contain bytes that are not valid Unicode.
+    # Routing keys from URLs may contain bytes that are not valid Unicode.
     data = text.encode("utf-8", "surrogatepass")
     return numbers.unpack(blake2b(data, digest_size=numbers.size).digest())

@@ -24,8 +24,9 @@ class RoundRobin(BalancingPolicy):
     def _resumed(self, pool: Pool) -> int:
         """Return the rank at which the rotation continues in a changed pool.
 
-        That is the candidate after the last pick. If the last pick has been removed, it
-        is the next candidate of the old pool that still exists.
+        The rotation continues after the candidate that was picked last. If that
+        candidate has been removed, it continues with the old pool's next candidate that
+        still exists.
         """
         before = self._pool
         if before is None:

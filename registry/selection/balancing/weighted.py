@@ -16,9 +16,9 @@ one (Baruah et al., "Proportionate progress: a notion of fairness in resource
 allocation", 1996). Any k picks in a row hold at most ceil(u * k) + 1 picks of that
 candidate. nginx's smooth weighted round robin is about as even, but takes O(n).
 
-When the pool changes, each candidate keeps its progress within its turn. The candidates
-that stay share the surplus or deficit of those that left, as in EEVDF (Stoica et al.,
-1996), and a new candidate begins its first turn.
+When the pool changes, each candidate keeps its progress within its turn. The surplus or
+deficit of the removed candidates is divided among the remaining candidates, as in EEVDF
+(Stoica et al., 1996), and a new candidate begins its first turn.
 """
 
 from heapq import heapify, heappop, heappush
@@ -60,8 +60,9 @@ class Weighted(BalancingPolicy):
         self._slot += 1
         self._begin_turns()
         if not self._ready:
-            # If turns were capped at _LONGEST, the shares sum to less than 1. So let
-            # virtual time jump to the next turn.
+            # No candidate is ready. That can happen if turns were capped at _LONGEST,
+            # because the shares then sum to less than 1. Let virtual time jump to the
+            # start of the next turn.
             self._slot = floor(self._waiting[0][0] + _ROUNDING) + 1
             self._begin_turns()
         deadline, number = heappop(self._ready)
@@ -76,7 +77,7 @@ class Weighted(BalancingPolicy):
             heappush(self._ready, (release + self._turns[number], number))
 
     def _adopt(self, pool: Pool) -> None:
-        """Change to another pool, at virtual time 0."""
+        """Switch to another pool, and restart the virtual time at 0."""
         kept = self._progress()
         first = self._any_rank(pool) if self._pool is None else 0
         ranks = [*range(first, len(pool.places)), *range(first)]
@@ -97,7 +98,7 @@ class Weighted(BalancingPolicy):
         heapify(self._waiting)
 
     def _progress(self) -> dict[str, float]:
-        """Return by how many picks each candidate is ahead of its share, -1 to 1."""
+        """Return how many picks each candidate is ahead of its share, from -1 to 1."""
         if self._pool is None:
             return {}
         ids = self._pool.ids

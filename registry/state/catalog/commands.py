@@ -91,19 +91,19 @@ class Register(
     # host and port, up to ``limits.cleared`` of them. Since schema 9, a heartbeat can
     # revive a registration that ended this way.
     exclusive: bool = False
-    # Schema 7, for compare-and-set: the generation (log position of the Register) of
-    # the registration that this command must replace. 0 means that the id must be free,
-    # and -1 accepts any generation. A proposer sets it when it has read the
-    # registration and changes only a part of it.
+    # Schema 7, for compare-and-set: this command must replace the registration with
+    # this generation. A generation is the log position of a Register command. 0 means
+    # that the id must be free, and -1 accepts any generation. A proposer sets this
+    # field when it has read the registration and changes only a part of it.
     expected: int = -1
     # Schema 10, for a copy that a sync registers: the sync's fencing token. With it,
     # the catalog refuses commands that arrive late, or that come from a process that no
     # longer holds the sync.
     fence: Fence = (0, 0)
     # The other services that the client's token may register, as names or as prefixes
-    # with `*`. None means all services. The list has only those services whose names
-    # could clash with this registration's (see ``name_claims``). Ignored before schema
-    # 12.
+    # with `*`. None means all services. The list is limited to the services whose names
+    # could clash with this registration's names (see ``name_claims``). Ignored before
+    # schema 12.
     rights: tuple[str, ...] | None = None
     # True if the command changes only a part of an existing registration. In that case,
     # a registration that is blocked from a name stays blocked, even if this command's
@@ -113,10 +113,10 @@ class Register(
     # used little of the limit. If True, this command may use that reserve. Ignored
     # before schema 14.
     uses_reserve: bool = False
-    # The uid of the Kubernetes pod that has proved that ``host`` is its own address:
-    # the token names the pod, and the request came from that address. If set, the
-    # command ends the registrations that other pods have at this host and port, like
-    # ``exclusive``. Ignored before schema 15.
+    # The uid of a Kubernetes pod that has proved that ``host`` is the pod's own
+    # address. The proof is that the token names the pod, and that the request came from
+    # ``host``. If this field is set, the command ends the registrations of other pods
+    # at this host and port, like ``exclusive``. Ignored before schema 15.
     pod: str = ""
 
 
@@ -170,7 +170,10 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
 
 
 class ReportCheck(Command, frozen=True, gc=False, tag="report_check", kw_only=True):
-    """Store a named check's result that the service reported, and renew the lease."""
+    """Store a result that the service has sent for a named check.
+
+    This also renews the lease.
+    """
 
     schema: int = SchemaOf.named_checks
     service_id: ServiceId
@@ -226,8 +229,8 @@ class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     service_id: ServiceId
     generation: int
-    # The log position at which the lease last changed, as far as the leader knew when
-    # it found the lease expired. If the lease has changed since then, for example by a
+    # The log position at which the lease last changed, according to the leader when it
+    # noticed the expiry. If the lease has changed since then, for example by a
     # heartbeat, the expiry is refused.
     renewed_at: int
     # How many seconds passed without a heartbeat or a passing check. The stored cause
@@ -451,8 +454,9 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     at_ms: int
     # The next four fields go into the policy's history. ``by`` is the author.
     # ``is_automatic`` is True if the leader made the change by itself. ``release`` is
-    # the canary release that the change belongs to. For an undo, ``restores``
-    # identifies the earlier change that it restores. All are ignored before schema 12.
+    # the canary release that the change belongs to. If the command is an undo,
+    # ``restores`` identifies the earlier change that is restored. All four fields are
+    # ignored before schema 12.
     by: str = ""
     is_automatic: bool = False
     release: Release | None = None
@@ -480,10 +484,12 @@ class NoteApplied(Command, frozen=True, gc=False, tag="note_applied", kw_only=Tr
 
 
 class Shipped(Command, frozen=True, gc=False, tag="shipped", kw_only=True):
-    """Confirm that the leader has shipped all events up to a position to its log.
+    """Confirm that the leader has shipped all events up to the position ``upto``.
 
-    The first such command has ``upto=0`` and turns log shipping on. From then on, the
-    catalog keeps each event until it is confirmed as stored durably.
+    To ship an event is to write it to the leader's own log output, not to the Raft log.
+    The first ``Shipped`` command has ``upto=0`` and turns log shipping on. From then
+    on, the catalog keeps each event until such a command confirms that the event is
+    stored durably.
     """
 
     schema: int = SchemaOf.shipped_events
@@ -504,7 +510,10 @@ class Respell(Command, frozen=True, gc=False, tag="respell", kw_only=True):
 
 
 class Separation(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A registration from before schema 9 whose client identifies instances by id."""
+    """A registration from before schema 9 that must become a separate instance.
+
+    Its client identifies instances by id.
+    """
 
     service_id: ServiceId
     generation: int
@@ -533,7 +542,10 @@ SAME_CLIENT = -1
 class Unrenewed(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """Services that a sync's token may no longer register, so their copies expire."""
+    """Services that a sync's token is no longer allowed to register.
+
+    The sync's copies in these services therefore expire.
+    """
 
     services: tuple[ServiceName, ...]
     # The log position, wall time and TTL of the last report that renewed the copies of
@@ -566,8 +578,8 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     problems: tuple[str, ...] = ()
     problem_count: int = 0
     is_stopping: bool = False
-    # Schema 12: the services that the sync's token may no longer register. The replica
-    # that receives the report sets this field, not the sync.
+    # Schema 12: the services that the sync's token is no longer allowed to register.
+    # The sync does not set this field: the replica that receives the report does.
     unrenewed: tuple[Unrenewed, ...] = ()
     # Schema 12: ``source_error`` concerns only a part of the source, and the process
     # still syncs the rest.
@@ -611,7 +623,7 @@ class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True
 
 
 class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
-    """End copies that the source of their sync no longer has."""
+    """End those copies of a sync that no longer exist in the sync's source."""
 
     schema: int = SchemaOf.syncs
     name: str
@@ -637,9 +649,10 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
     # operators can see that it expired.
     removes_record: bool
     at_ms: int
-    # Schema 12: if True, the sync itself does not end. The command ends only copies of
-    # services that the sync's token may no longer register, and of those only the ones
-    # that were last renewed by the report at log position ``expected``.
+    # Schema 12: if True, the sync itself does not end. Instead, the command ends each
+    # copy that meets two conditions: the sync's token is no longer allowed to register
+    # the copy's service, and the copy was last renewed by the report at log position
+    # ``expected``.
     only_unrenewed: bool = False
 
 
@@ -658,7 +671,7 @@ class ReserveNames(Command, frozen=True, gc=False, tag="reserve_names", kw_only=
 
 
 class ReleaseName(Command, frozen=True, gc=False, tag="release_name", kw_only=True):
-    """End a reservation of a sync, or give the name to another owner."""
+    """End a sync's reservation of a name, or give the name to another owner."""
 
     schema: int = SchemaOf.sync_parts
     name: str
@@ -706,8 +719,8 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
     dependencies: tuple[Dependency, ...] = ()
     # Dependencies to remove, to make room for new ones.
     dropped: tuple[DependencyKey, ...] = ()
-    # The services for which callers kept getting no instance, each with the log index
-    # at the time of the lookup.
+    # The services whose lookups repeatedly found no instance. Each service is paired
+    # with the log index at the time of the lookup.
     missed: tuple[tuple[ServiceName, int], ...] = ()
     at_ms: int
 
@@ -717,10 +730,12 @@ class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
 
     schema: int = SchemaOf.outages
     name: ServiceName
-    # Identifies what the operator dismisses. For an outage, this is the log position at
-    # which the outage began. For a name that no service has, it is 0. Since schema 12,
-    # a service without an outage can be dismissed too. Then this is the position of the
-    # service's last failure, or 0 to end an election that has no leader.
+    # Identifies what the operator dismisses:
+    #
+    # - For an outage: the log position at which the outage began.
+    # - For a name that no service has: 0.
+    # - For a service without an outage (since schema 12): the position of the service's
+    #   last failure, or 0 to end an election that has no leader.
     expected: int
     at_ms: int
 
@@ -732,7 +747,8 @@ class NoteLooks(Command, frozen=True, gc=False, tag="note_looks", kw_only=True):
     """
 
     schema: int = SchemaOf.service_states
-    # Each service with the log index at the time of the lookup.
+    # The services that were looked up, each paired with the log index at the time of
+    # its lookup.
     looks: tuple[tuple[ServiceName, int], ...]
     at_ms: int
 
@@ -742,11 +758,12 @@ class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
 
     schema: int = SchemaOf.service_states
     name: ServiceName
-    # 0 allows the service to be empty. None removes the declaration.
+    # The expected number of instances. 0 allows the service to be empty, and None
+    # removes the expectation.
     instances: int | None
     at_ms: int
-    # Schema 13: the declared number that this command must replace. None means that
-    # there must be no declaration.
+    # Schema 13: this command must replace an expectation with this number of instances.
+    # None means that the service must have no expectation yet.
     was: int | msgspec.UnsetType | None = msgspec.UNSET
     # If True, the command may use the reserve above the limit on expectations. That
     # reserve is for clients that have few expectations.
@@ -778,8 +795,8 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     # The errors that were 5xx responses. Version 0.4.0 neither writes nor reads this
     # field.
     server_errors: int = 0
-    # The next three counts are 0 before schema 14. Calls that the caller gave up on do
-    # not count as errors.
+    # ``given_up``, ``hung`` and ``timeouts`` are 0 before schema 14. ``given_up``
+    # counts the calls that the caller gave up on. They do not count as errors.
     given_up: int = 0
     # How many of the ``given_up`` calls seem to have hung, for example because they
     # waited far longer than successful calls take; see ``selection.hung_calls``.
@@ -788,8 +805,8 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     timeouts: int = 0
     # ``overdue`` counts calls that became overdue but have not ended, so they are not
     # included in ``calls``. ``waiting`` counts each such call again every few seconds
-    # while it still waits. Version 0.6.0 ignores these and all later fields. Before
-    # schema 15, ``results`` is the only one of those fields that is set.
+    # while it still waits. Version 0.6.0 ignores ``overdue`` and all fields below it.
+    # Before schema 15, none of the fields from here on is set, except ``results``.
     overdue: int = 0
     waiting: int = 0
     # The duration of the longest finished call, if it took several seconds.
@@ -819,8 +836,9 @@ class VersionCounts(msgspec.Struct, gc=False, array_like=True):
     version: str
     calls: int = 0
     errors: int = 0
-    # A latency histogram, as in ``CallCounts``. A sampled latency has the weight of
-    # several calls. The log stores whole numbers, which take less space.
+    # A latency histogram, as in ``CallCounts``. One sampled latency represents several
+    # calls, so the counts can be fractions. The log stores them as whole numbers, which
+    # take less space.
     latencies: dict[int, int | float] = {}
     # The sum of the squared weights of the latency samples. It is needed to calculate
     # the effective sample size.
@@ -863,7 +881,7 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
 
     service: ServiceName
     span_ms: int
-    # When the canary release began the step during which the first of these calls was
+    # The start time of the canary release's step in which the first of these calls was
     # counted. 0 if the service had no release.
     step_ms: int
     versions: tuple[VersionCounts, ...]

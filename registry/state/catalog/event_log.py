@@ -149,7 +149,7 @@ class EventLog(Store):
                 self.lost += 1
 
     def ship(self, _position: int, command: Shipped) -> Outcome:
-        """Remove the events that the leader has stored in its shipped log."""
+        """Remove the events that the leader has confirmed as durably stored."""
         if (upto := command.upto) <= self.shipped:
             return Outcome(Code.UNCHANGED)
         entries = self.entries

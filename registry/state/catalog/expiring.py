@@ -63,7 +63,7 @@ class ExpiringMap[Record: Timed]:
             yield from records.items()
 
     def put(self, name: ServiceName, record: Record) -> None:
-        """Store a record as the newest of its retention.
+        """Store a record as the newest one with its retention period.
 
         If it replaces a record with the same log position and retention, it takes that
         record's place in the order instead.

@@ -8,8 +8,8 @@ anything. The wall-clock times in commands never decide whether a lease expires.
 ``Suspect``, ``Opinion``, ``Outcomes``, ``NoteTraffic`` and ``NoteVersions`` have no
 handler: the state machine only passes them to its listeners.
 
-The copies of another datacenter's instances can be changed only by their link. All
-other commands treat these copies as unknown.
+The copies of another datacenter's instances can be changed only by the link that
+created them. All other commands treat these copies as unknown.
 """
 
 from collections.abc import Iterator
@@ -113,8 +113,8 @@ def register(
     that restarts is no longer unhealthy.
 
     The instance keeps its status and cause in two cases: if it already has that status,
-    or if it would go from healthy back to starting. The second case prevents a new
-    process that starts at a healthy address from unlisting that address.
+    or if it would go from healthy back to starting. Without the second case, a new
+    process that starts at the address of a healthy instance would unlist that instance.
     """
     service_id = command.service_id
     known = state.leases.get(service_id)
@@ -221,10 +221,11 @@ def _within_permissions(
 ) -> Registration:
     """Keep a new registration from taking an id or a name from other tokens' services.
 
-    ``rights`` lists the other services that the token may register. All remaining
-    services are protected in two ways. If one of them has a tombstone with the new
-    registration's id, the tombstone is moved to an unused id. And the returned
-    registration is blocked from each name that a protected service had first.
+    ``rights`` lists the other services that the token may register. Any service that
+    the token may not register is protected in two ways. If a protected service has a
+    tombstone with the new registration's id, the tombstone is moved to an unused id.
+    And the returned registration is blocked from each name that a protected service had
+    first.
     """
     ended = state.tombstones.ended.get(new.service_id)
     if ended and not matches((new.name, *rights), ended.registration.name):
@@ -326,9 +327,9 @@ def _full_for(
     """
     limits = state.limits_for(uses_reserve)
     count = len(state.leases) + len(state.copies.waiting)
-    # Links may fill only a share of each limit, to leave room for local services. That
-    # share does not apply to an update of an existing copy, because the update may be
-    # needed to mark the copy as unhealthy.
+    # Datacenter links may fill only a share of each limit, to leave room for local
+    # services. That share does not apply to an update of an existing copy, because the
+    # update may be needed to mark the copy as unhealthy.
     share = LINKS_SHARE if former is None and MARK in name else 1
     if former is None and count >= limits.registrations * share:
         return Code.TOO_MANY_REGISTRATIONS
@@ -344,12 +345,12 @@ def _full_for(
 
 
 def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bool:
-    """True if an exclusive registration must not evict other services again.
+    """True if a repeated exclusive registration must not evict other services.
 
     ``claim`` is the previous lease or tombstone with the same id. Since schema 9, the
-    result is True if that registration was at the same address, and either was already
-    exclusive or was evicted by another service. In both cases the services are running
-    side by side at the address, so all of them stay.
+    result is True if that previous registration was at the same address, and either was
+    already exclusive or was evicted by another service. In both cases the services are
+    running side by side at the address, so all of them stay.
     """
     if (
         claim is None
@@ -386,12 +387,14 @@ def _clear_address(
     """End the registrations of other services at a new registration's address.
 
     If both the new and an existing registration name a pod, the existing registration
-    ends unless the pods are the same. Otherwise it ends only if ``ends_all`` is True,
-    which requires a token that may register all services.
+    ends unless the pods are the same. If either registration names no pod, the existing
+    registration ends only if ``ends_all`` is True, which requires a token that may
+    register all services.
 
-    At most ``limits.cleared`` registrations end, oldest first. If more remain, the next
-    new exclusive registration ends those. Since schema 9, a heartbeat revives an ended
-    registration: the heartbeat shows that one process serves both services.
+    At most ``limits.cleared`` registrations end, oldest first. If the address has more,
+    the next new exclusive registration ends the rest. Since schema 9, a heartbeat
+    revives an ended registration: the heartbeat shows that one process serves both
+    services.
     """
     name, host, port = key_of(owner)
     address = (
@@ -456,13 +459,15 @@ def deregister(state: State, position: int, command: Deregister) -> Outcome:
 
 
 def set_status(state: State, position: int, command: SetStatus) -> Outcome:
-    """Change the status of an instance, or its cause.
+    """Change the status of an instance, or the cause of that status.
 
-    A status that the service reports itself takes priority over its health check: the
-    reported cause replaces the check's cause, even if the status is the same. But such
-    a report does not renew the lease, and it is refused as stale once the lease has
-    expired. The status of a sync's copy does not change while the sync's source reports
-    the copy as unhealthy.
+    A status that the service sends itself takes priority over its health check: the
+    service's cause replaces the check's cause, even if the status is the same. But a
+    status from the service does not renew the lease, and is refused as stale once the
+    lease has expired.
+
+    If the registration is a sync's copy, its status does not change while the sync's
+    source says that the instance is unhealthy.
     """
     lease = state.leases.get(command.service_id)
     if lease is None or is_remote(command.service_id):
@@ -518,10 +523,10 @@ def _goes_on_failing(slot: Slot, command: SetStatus) -> bool:
 
 
 def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) -> bool:
-    """True if a leader's health verdict is based on outdated check results.
+    """True if a status from a leader's health checks is based on outdated results.
 
-    This can happen after a change of leader: the old leader's last verdict can enter
-    the log after the verdicts of the new leader.
+    This can happen after a change of leader: the old leader's last ``SetStatus`` can
+    enter the log after those of the new leader.
     """
     registration = lease.registration
     former = state.results.entries.get(registration.service_id)
@@ -565,10 +570,11 @@ def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
 
 
 def report_check(state: State, position: int, command: ReportCheck) -> Outcome:
-    """Store the result of a reported check, and renew the lease.
+    """Store the result that was sent for a TTL check, and renew the lease.
 
     If the check was passing and passes again, the service's index does not change, even
-    if the check's output is new. A report does not revive an expired registration.
+    if the check's output is new. Sending a result does not revive an expired
+    registration.
     """
     lease = _lease_of(state, command.service_id, command.name)
     if lease is None or lease.expired:
@@ -584,7 +590,10 @@ def report_check(state: State, position: int, command: ReportCheck) -> Outcome:
 
 
 def expire_checks(state: State, position: int, command: ExpireChecks) -> Outcome:
-    """Apply each check's timeout, unless its result changed since the leader saw it."""
+    """Apply each check's timeout, unless the check has got a newer result.
+
+    A result is newer if it arrived after the leader noticed the timeout.
+    """
     when = When(position, command.at_ms)
     codes = [_expire_check(state, item, when) for item in command.items]
     return Outcome(Code.OK, 0, tuple(codes))
@@ -715,8 +724,8 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     registration = _placed(state, registration, when)
     slot = state.instances.slot(instance_key(registration))
     if slot is not None and any(not state.leases[i].expired for i in slot.ids):
-        # Other registrations kept the instance listed, and a heartbeat says nothing
-        # about its health.
+        # The instance's other registrations have kept it listed. A heartbeat says
+        # nothing about the instance's health, so keep its status.
         status, cause = slot.status, slot.cause
     elif registration.is_probed:
         status, cause = registration.initial_status, cause_texts.REVIVED
@@ -734,11 +743,11 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
 
 
 def _is_replaced(state: State, former: Registration) -> bool:
-    """True if another service has since taken the address exclusively.
+    """True if another service has taken ``former``'s address exclusively since.
 
-    Then a heartbeat must not revive the registration. Comparing generations when a
-    heartbeat arrives is cheaper than searching all expired registrations on each
-    exclusive Register.
+    A heartbeat must not revive ``former`` in that case. The function compares
+    generations when the heartbeat arrives. That is cheaper than searching all expired
+    registrations on each exclusive Register.
     """
     name, host, port = key_of(former)
     newest_first = _at(state, host, port, is_newest_first=True)
@@ -751,7 +760,7 @@ def _is_replaced(state: State, former: Registration) -> bool:
 
 
 def expire(state: State, position: int, command: Expire) -> Outcome:
-    """End each lease that was not renewed since the leader saw it."""
+    """End each lease that was not renewed after the leader saw it run out."""
     when = When(position, command.at_ms)
     # An Expire of schema 1 also removed registrations that have a check. Replaying an
     # old log must give the same state, so such a command still removes them (I1).
@@ -777,9 +786,9 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
     others = (state.leases[i] for i in slot.ids if i != item.service_id)
     is_last = not lease.expired and all(other.expired for other in others)
     if keeps_checked and registration.is_probed and is_last:
-        # Keep the registration as unhealthy, because its check may pass again.
-        # Advancing ``renewed_at`` voids a duplicate Expire from a leader that had not
-        # yet seen this Expire.
+        # Keep the registration, but mark it unhealthy, because its check may pass
+        # again. Also advance ``renewed_at``. That voids a duplicate Expire, which a
+        # leader may have proposed before it saw this Expire.
         state.leases[item.service_id] = Lease(
             registration, when.position, lease.heartbeat_ms, lease.size_bytes, True
         )
@@ -920,7 +929,10 @@ def _undrain(state: State, key: Key, command: Undrain, when: When) -> Code:
 
 
 def set_maintenance(state: State, position: int, command: SetMaintenance) -> Outcome:
-    """Begin or end the maintenance of a registration. An operator's drain stays."""
+    """Begin or end the maintenance of a registration.
+
+    This does not end a drain that an operator has set on the same instance.
+    """
     service_id = command.service_id
     lease = _lease_of(state, service_id, command.name)
     if lease is None:
@@ -954,7 +966,7 @@ def respell(state: State, position: int, command: Respell) -> Outcome:
 
 
 def separate(state: State, position: int, command: Separate) -> Outcome:
-    """Make registrations from before schema 9 instances of their own."""
+    """Turn registrations from before schema 9 into separate instances."""
     when = When(position, command.at_ms)
     codes = [_separate(state, item, when) for item in command.items]
     return Outcome(Code.OK, 0, tuple(codes))
@@ -998,7 +1010,7 @@ def _make_separate(
         if results := state.results.entries.get(service_id):
             known = zip(former.checks, results, strict=True)
             begun = named_checks.first_results(former, status, when, known)
-            # Reported checks keep their results, so their TTLs keep running.
+            # TTL checks keep their results, so their TTLs keep running.
             each = zip(former.checks, results, begun, strict=True)
             results = tuple([old if c.is_reported else new for c, old, new in each])
             state.results.update(service_id, results)
@@ -1077,8 +1089,8 @@ def _may_open(state: State, service: StoredService, key: Key) -> bool:
     """True if the policy allows one more instance to be ejected.
 
     Breakers that an operator forced open do not count as ejections. Instances that a
-    rollback has unlisted count as healthy, because they are listed again when the other
-    instances are ejected.
+    rollback has unlisted count as healthy, because they are listed again once the other
+    instances have been ejected.
     """
     policy = state.policies.in_force(service.name)
     ejected = service.ejected + (service.shown[key].status is Status.HEALTHY)

@@ -25,9 +25,10 @@ from registry.state.catalog.store import Section, Store, free
 from registry.support.names.addresses import canonical_host
 from registry.support.names.remote_names import is_remote
 
-# The key of an annotation. A registration may ask for an id that another token's
-# service already has. The registration then gets a substitute id, and this annotation
-# holds the requested id. The key is stored in the log, so it must never change.
+# The key of an annotation. A registration may ask for an id that is already in use by a
+# service of another token. The registration then gets a substitute id, and this
+# annotation holds the requested id. The annotation's key is stored in the log, so it
+# must never change.
 STANDS_FOR = "stands_for"
 # The key and value of the annotation that marks a machine's record as having left the
 # cluster. The leader removes such a record once it affects no instance.
@@ -132,12 +133,18 @@ class Addresses:
         return self._hosts.keys()
 
     def services_on(self, host: str) -> set[ServiceName]:
-        """Return the services on a host, examining at most MAX_AT_AN_ADDRESS keys."""
+        """Return the services on a host.
+
+        At most MAX_AT_AN_ADDRESS instances are examined.
+        """
         keys = islice(self.of_host(host), MAX_AT_AN_ADDRESS)
         return {key[0] for key in keys}
 
     def services_at(self, host: str, port: int) -> tuple[ServiceName, ...]:
-        """Return the services at an address, from at most MAX_AT_AN_ADDRESS keys."""
+        """Return the services at an address.
+
+        At most MAX_AT_AN_ADDRESS instances are examined.
+        """
         keys = islice(self.at(host, port), MAX_AT_AN_ADDRESS)
         return tuple(dict.fromkeys(key[0] for key in keys))
 
@@ -198,8 +205,9 @@ class Addresses:
 def host_value(host: str) -> str:
     """Return the same text for all spellings of a host or of a machine's name.
 
-    Hosts that are equal by ``former_canonical_host`` must be equal here too. That
-    function also ignores the letter case of IPv6 zones.
+    If ``former_canonical_host`` treats two hosts as equal, this function must do so
+    too. ``former_canonical_host`` ignores the letter case even of IPv6 zones, so the
+    result is put into lower case.
     """
     return canonical_host(host).lower()
 

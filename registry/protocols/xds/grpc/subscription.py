@@ -7,9 +7,9 @@ and delta xDS. The methods are called in this cycle:
 
 1. At most one response awaits its ACK or NACK. Resources that change meanwhile are sent
    afterwards, in their latest state. Nothing is queued for a slow client.
-2. A rejected resource counts as sent, or it would be sent again and again. A client
-   that rejects a response may discard all its resources, so we resend all of them when
-   one of them changes.
+2. A rejected resource counts as sent. Otherwise it would be sent again and again. A
+   client that rejects a response may discard all resources in that response. So when
+   one of those resources changes, we resend all of them.
 3. A request with an old nonce is not an ACK or NACK. We still apply its list of
    resource names, because a client forgets a resource as soon as it unsubscribes.
 """
@@ -62,8 +62,8 @@ class Subscription[R: Versioned]:
         # True if the set of names that the wildcard covers may have changed. The caller
         # must then reset this flag, and call ``set_listed``.
         self.needs_listing = False
-        # The names that the wildcard covers: those that exist, plus those from
-        # ``keep``.
+        # The names that the wildcard covers: the names of the existing resources, plus
+        # the names that were passed to ``keep``.
         self._listed: AbstractSet[str] = frozenset()
         self._existing: AbstractSet[str] = frozenset()
         self._kept: list[frozenset[str]] = []
@@ -189,7 +189,7 @@ class Subscription[R: Versioned]:
         return name in self.names or name in self._listed
 
     def set_listed(self, names: AbstractSet[str]) -> None:
-        """Set the existing names that the wildcard covers."""
+        """Set the names of the existing resources that the wildcard covers."""
         self._existing = names
         # Normally `_kept` adds no names, so all streams can share one set object.
         if added := [some for some in self._kept if not some <= names]:
@@ -214,7 +214,7 @@ class Subscription[R: Versioned]:
         self.needs_listing = self.is_wildcard
 
     def repeat(self, names: Iterable[str]) -> None:
-        """Resend those of the names that are subscribed, whether changed or not."""
+        """Resend these resources even if unchanged, but only the subscribed ones."""
         self._owe({name for name in names if self.wants(name)})
 
     def _owe(self, names: AbstractSet[str]) -> None:

@@ -53,8 +53,8 @@ RELEASE_MINUTES, USUAL_MINUTES = 60, 10
 # least two versions, or after a minute.
 STRATUM_CALLS = 100
 # A version counts as warming up while its new instances get more than COLD_SHARE of its
-# calls, and for COLD_FOR_MS afterwards, as a small batch of reports may happen to have
-# no call to the new instances.
+# calls. That state lasts for another COLD_FOR_MS, because a small batch of reports may
+# happen to contain no call to the new instances.
 COLD_SHARE, COLD_FOR_MS = 0.04, 5_000
 # A version also counts as warming up until it has had this many calls per instance, as
 # caches fill only through calls.
@@ -74,19 +74,21 @@ MAX_PERIODS, MAX_VERSIONS = 90, 32
 # The approximate memory for one version in one period, and for each of its groups of
 # routing keys or instances.
 VERSION_BYTES, ROW_BYTES = 2_300, 150
-# The least memory that one service's comparison is assumed to take. This is enough for
-# ten minutes of two versions, without groups of routing keys or instances.
+# One service's comparison is assumed to take at least this much memory. This is enough
+# to compare two versions for ten minutes, without groups of routing keys or instances.
 COMPARISON_BYTES = 50_000
-# The most memory that all comparisons together may take beyond COMPARISON_BYTES each.
-# At this limit, large comparisons are discarded, unless their release is running.
+# Each comparison may take more memory than COMPARISON_BYTES. This is the limit on that
+# excess, summed over all comparisons. At this limit, a large comparison is discarded
+# unless its service has a running release.
 MAX_EXTRA_BYTES = 50_000_000
-# The most services in ``_single``, which remembers the last called version of each
-# service in order to notice a second version. At this limit, it is cleared.
+# ``_single`` remembers which version of each service was called last, in order to
+# notice when a second version gets calls. It is cleared once it holds this many
+# services.
 MAX_SINGLE = 50_000
-# Computing verdicts takes about 1 ms per COMPARISON_BYTES of memory, and a list of the
-# service states needs the verdicts of all services. If computing them all would take
-# more than JUDGED_AFRESH ms, the list uses cached verdicts. They are cached for
-# KEPT_FOR_S times the number of ms above that limit.
+# Computing verdicts takes about 1 ms per COMPARISON_BYTES of memory. Listing the
+# service states needs the verdicts of all services. If computing all of them would take
+# more than JUDGED_AFRESH ms, the listing uses cached verdicts. Each ms above
+# JUDGED_AFRESH keeps the verdicts cached for another KEPT_FOR_S seconds.
 KEPT_FOR_S, JUDGED_AFRESH = 0.01, 100
 
 NOT_CALLED = "it has had no call in the last minute"
@@ -284,7 +286,8 @@ class Comparisons(Listener):
         # version.
         self._single: dict[str, str] = {}
         self._judged: dict[str, dict[str, Judgement]] = {}
-        # The worse versions of a service, and the time at which they were found.
+        # For each service: the versions that do worse than the others, and the time at
+        # which this result was computed.
         self._worse: dict[str, tuple[_Worse, float]] = {}
         self._minute = self._extra_bytes = 0
 
@@ -366,8 +369,8 @@ class Comparisons(Listener):
     def _present(self, name: str) -> Comparison | None:
         """Return a service's comparison, unless it belongs to an earlier release.
 
-        An earlier release's calls are dropped, as the version may have been fixed
-        since.
+        An earlier release's calls are dropped, because the version may have been fixed
+        in the meantime.
         """
         policies = self._catalog.policies
         comparison, release = self._services.get(name), policies.release(name)

@@ -32,8 +32,8 @@ from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import host_port
 from registry.wire.traffic import MAX_CRASH_WAIT_S
 
-# The likelihood ratio that proves a canary worse, and the lower ratio that makes it a
-# suspect, which delays a good verdict.
+# At the likelihood ratio PROOF, a canary is proven worse. At the lower ratio SUSPICION,
+# the canary becomes a suspect, and the verdict "good" is delayed.
 PROOF, SUSPICION = 2_000, 10
 # A canary is tolerated if it crashes at most this many times as often as the other
 # versions.
@@ -44,18 +44,21 @@ LOOP_LEAD = 4
 # The crashes are tested over each of these time spans, so that a long time without
 # crashes does not hide a new crash loop.
 PERIODS_MS = (60_000, 240_000, 900_000, 3_600_000)
-# Instance failures within this time count as one event. When a host fails, the leases
-# and checks of its instances may detect the failure up to this far apart.
+# Instance failures within this time count as one event. When a host fails, the failure
+# may be detected up to this much later for one of its instances than for another,
+# through their leases and checks.
 TOGETHER_MS = 40_000
-# The old versions count as at most this many units (groups of instances that fail
-# together) for each unit of the canary, as the old instances may all run on a few
-# hosts.
+# A unit is a group of instances that fail together. For each unit of the canary, the
+# old versions are counted as at most this many units, because the old instances may all
+# run on a few hosts.
 MAX_ODDS = 3
-# In the comparison, the old versions get a credit: one imaginary extra unit (a group of
-# instances that fail together) that has run for this long without a crash. This credit
-# weighs more when the tested time span is short, so fewer crashes are needed to prove a
-# fast crash loop than a slow one. The credit shrinks if the old versions also crash, as
-# a few crashes in a row may then be chance.
+# In the comparison, the old versions get a credit: they are treated as if they had one
+# extra unit that has run for CREDIT_MS without a crash. A unit is a group of instances
+# that fail together.
+#
+# The credit weighs more when the tested time span is short. So it takes fewer crashes
+# to detect a fast crash loop than a slow one. The credit shrinks if the old versions
+# also crash, because a few crashes in a row may then be chance.
 CREDIT_MS = 600_000
 # After a crash, a canary is not judged good for at least MIN_WAIT_MS. If its crashes
 # make it a suspect, it waits for SUSPECT_WAIT_MS.
@@ -80,8 +83,8 @@ class VersionCrashes:
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        # Each service's crashes. The service whose last crash is the oldest is evicted
-        # first.
+        # The crashes of each service. When the map is full, it evicts the service that
+        # has gone longest without a crash.
         self._crashes = BoundedMap[str, list[_Crash]](MAX_SERVICES)
         self._sizes: dict[str, Counter[str]] = {}
         self._counted_ms = 0
@@ -111,9 +114,9 @@ class VersionCrashes:
     ) -> tuple[bool, str]:
         """Judge a canary by its crashes.
 
-        Return whether it is proven worse, and the reason why it cannot be judged good,
-        or "". A crash before ``since_ms`` cannot prove it worse, and only delays a good
-        verdict.
+        Return a pair: whether the canary is proven worse, and the reason why it cannot
+        be judged good ("" if there is no such reason). A crash before ``since_ms``
+        cannot prove the canary worse, and only delays the verdict "good".
         """
         crashes = self._crashes.get(name, [])
         if own := [c for c in crashes if c.failure.version == canary]:
@@ -150,10 +153,10 @@ class VersionCrashes:
 
 
 def _overdue_ms(own: list[_Crash]) -> int:
-    """Return the time after the canary's last crash by which another is overdue.
+    """Return how long after the canary's last crash the next crash is overdue.
 
-    That is twice the expected time between crashes, assuming that each instance runs
-    for as long as the last crashed instance did.
+    That is twice the expected time between crashes. The expected time assumes that each
+    instance runs for as long as the last crashed instance ran.
     """
     last, sizes = own[-1]
     together = sum(one.at_ms > last.at_ms - TOGETHER_MS for one, _ in own)
@@ -214,8 +217,8 @@ def _count_events(failures: list[InstanceFailure], within_ms: float) -> int:
     """Count crash events, merging failures that probably have a common cause.
 
     Failures are one event if their instances ran at the same time, and failed within
-    ``within_ms``. If ``within_ms`` is infinite, the result is the most failures that
-    any single instance can have had.
+    ``within_ms``. If ``within_ms`` is infinite, the result is the highest number of
+    failures that one instance could have had.
     """
     count, last_ms = 0, 0
     for failed_ms, up_ms in sorted((one.failed_ms, one.up_ms) for one in failures):

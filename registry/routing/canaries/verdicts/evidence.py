@@ -144,7 +144,7 @@ def _wilson(share: float, calls: float, z: float) -> float:
 
 
 def worst(groups: Groups, count: int) -> list[int]:
-    """Return up to ``count`` groups with the most bad calls above the average."""
+    """Return up to ``count`` groups whose bad calls exceed the average the most."""
     calls, bad = _sum(groups)
     named = [group for group in groups if group != NO_GROUP and groups[group][1]]
     return nlargest(count, named, lambda g: groups[g][1] - groups[g][0] * bad / calls)
@@ -162,9 +162,9 @@ def outliers(groups: Groups, most: int) -> list[int]:
 
 
 def kept_parts(groups: Groups, left_out: list[int]) -> tuple[float, float]:
-    """Return which fractions of all calls and of the bad calls remain.
+    """Return what is left of the calls without the groups in ``left_out``.
 
-    These are the calls outside the groups in ``left_out``.
+    The result has two fractions: of all calls, and of the bad calls.
     """
     (calls, bad), (kept, kept_bad) = _sum(groups), _sum(groups, left_out)
     return (kept / calls, kept_bad / bad) if bad else (1.0, 1.0)

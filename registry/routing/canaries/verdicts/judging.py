@@ -5,19 +5,20 @@ of calls (see ``measures``). A *key* is a routing key.
 
 1. A version is worse if one measure proves it worse for some time span. Each span from
    the start of a period until now is tested. A key always goes to the same version, so
-   the proof must still hold without the keys that fail unusually often, and without the
-   single worst key. A short burst of failures proves nothing either, as its calls have
-   one common cause.
+   the version must still be provably worse after leaving out the keys that fail
+   unusually often, and the single worst key. A short burst of failures proves nothing
+   either, as its calls have one common cause.
 2. A version is good if no measure suggests that it is worse, and the calls of the
    release's current step rule out a large difference. Unusually bad instances of the
-   other versions are left out of this comparison. So are one or two unusually bad keys
-   of the version itself, if the service failed about as often before the version got
-   those keys.
+   other versions are left out of this comparison. One or two unusually bad keys of the
+   version itself are left out too, but only if the service already failed about as
+   often before those keys went to this version.
 3. A version that is not new is judged only by its failures, and only if the failures
    persist. Versions that have run side by side for long may do different work, and any
    instance can crash.
-4. If an old version fails, breakers may leave it too few calls for a comparison. A
-   canary then counts as good if hardly any of its own calls are bad.
+4. If an old version fails, breakers may eject its instances, so that it gets too few
+   calls for a comparison. A canary then counts as good if hardly any of its own calls
+   are bad.
 """
 
 from collections import defaultdict
@@ -63,10 +64,10 @@ from registry.wire.traffic import VersionVerdict
 # To be judged good, a version needs at least this many calls, and so do the other
 # versions together.
 MIN_CALLS_GOOD = 100
-# For the verdict "good", the version's share of bad calls may exceed the other
-# versions' share by less than a margin. That margin is GOOD_MARGIN plus half of the
-# other versions' share. For failures, it is capped at MAX_GOOD_MARGIN. Other kinds of
-# bad calls can be normal, so their cap is twice as high.
+# For the verdict "good", the version's share of bad calls must stay below the other
+# versions' share plus a margin. That margin is GOOD_MARGIN plus half of the other
+# versions' share. For failures, the margin is capped at MAX_GOOD_MARGIN. Other kinds of
+# bad calls can be normal, so for those the cap is twice as high.
 GOOD_MARGIN, MAX_GOOD_MARGIN = 0.04, 0.10
 # A version can still be judged good if at most this many of its routing keys fail
 # unusually often.
@@ -78,16 +79,16 @@ CROWD_SHARE = 0.25
 # they amount to more lost time than this. For time spans longer than a minute, this
 # allowance grows with the square root of the span, as random variation does.
 PAUSE_MS = 3_000
-# A version is proven worse only if its share of slow calls exceeds that of the other
-# versions by this margin. The margin is needed because a little more load also slows
-# some calls. A smaller difference only delays a good verdict.
+# A version is proven worse only if its share of slow calls exceeds the other versions'
+# share by this margin. The margin is needed because a little more load also slows some
+# calls. A difference below the margin can only delay the verdict "good".
 SLOW_PROOF_MARGIN = 0.075
 # One burst of failures covers at most this many time slots of ``Period.by_time``.
 BURST_SLOTS = 2
 # While a version is warming up and slow, some of its calls may time out. So its share
 # of bad calls may then exceed that of the others by this margin.
 COLD_MARGIN = 0.25
-# With this share of failed calls a version is never good.
+# A version is never judged good if at least this share of its calls fails.
 FAILING_SHARE = 0.5
 # The thresholds for a canary that fixes a broken version (rule 4 above). The canary
 # needs MIN_CALLS_FIX calls in the current step. During the release, the other versions
@@ -178,8 +179,8 @@ def _scope(
         answered = max(1, total.calls - total.errors - total.given_up)
         if total.without_status < answered:
             compared += ["given-up calls", "4xx answers"]
-        # Say that given-up calls were compared only if at least one was reported.
-        # Otherwise the callers may be unable to report such calls.
+        # Mention given-up calls as compared only if at least one such call was
+        # reported. If none was, the callers may simply be unable to report such calls.
         elif GIVEN_UP in seen:
             compared.append("given-up calls")
         if part := total.without_status / answered:
@@ -223,10 +224,10 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
         if measure.percentile and is_proof and pauses < 1:
             continue
         # If a short burst could explain the bad calls, test again without the worst
-        # time slots. To prove the version worse without that test, the bad calls must
-        # reach twice what ordinary pauses explain. The reason is that a breaker ejects
-        # the instance after a burst, so the good calls that would have followed are
-        # missing from the counts.
+        # time slots. A version can be proven worse without this second test only if its
+        # bad calls reach twice what ordinary pauses explain. The factor two is needed
+        # because a breaker ejects the instance after a burst. The good calls that would
+        # have followed are then missing from the counts.
         if pauses < 1 + is_proof:
             rests.append(_trimmed(found, slots, BURST_SLOTS * is_proof))
         if all(reaches(rest, e_value, margin) for rest in rests):
@@ -237,16 +238,19 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
 
 
 def _trimmed(found: Evidence, groups: Groups, fewest: int) -> Evidence:
-    """Return the evidence without the outliers and the ``fewest`` worst groups."""
+    """Return the evidence, leaving out the outlier groups and the worst groups.
+
+    ``fewest`` is the number of worst groups to leave out.
+    """
     left_out = {*outliers(groups, GROUPS), *worst(groups, fewest)}
     return found.scaled(kept_parts(groups, list(left_out)))
 
 
 def _in_pauses(found: Evidence, span_ms: int) -> float:
-    """Return the version's excess of bad calls, relative to what pauses explain.
+    """Measure the version's excess of bad calls against what pauses can explain.
 
-    A result of 1 means that ordinary pauses of a process (PAUSE_MS) can just explain
-    the excess.
+    A result of 1 means that the ordinary pauses of a process (PAUSE_MS) are just enough
+    to explain the excess.
     """
     lost_ms = (found.share - found.other_share) * span_ms
     return lost_ms / PAUSE_MS / sqrt(max(1, span_ms / 60_000))
@@ -317,9 +321,9 @@ def _as_fix(failures: Series, step_ms: int) -> str:
 
 
 def _doubt(series: Series, step_ms: int | None) -> str:
-    """Return why a step's calls cannot rule out that the version is much worse.
+    """Return why the version may still be much worse, given the calls of one step.
 
-    Returns "" if they do rule it out.
+    Returns "" if those calls rule out that the version is much worse.
     """
     step, measure = _of_step(series, step_ms), series.measure
     found, own = _sum(step), _excused(series, step_ms)
@@ -383,12 +387,12 @@ def _is_close(found: Evidence, measure: Measure) -> bool:
 
 
 def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
-    """Return which fractions of a step's calls and bad calls count for the version.
+    """Return the fractions of a step's calls, and of its bad calls, that are judged.
 
-    The calls of one or two routing keys that fail unusually often are left out, as such
-    a key may fail at every version. However, a key that fails everywhere would also
-    have failed before this step. So if the whole service now has many more bad calls
-    than before, the version may have broken that key, and all calls count.
+    The calls of one or two routing keys that fail unusually often are left out, because
+    such a key may fail at every version. However, a key that fails everywhere would
+    also have failed before this step. So if the whole service now has many more bad
+    calls than before, the version may have broken that key, and all calls count.
     """
     step = _of_step(series, step_ms)
     before = _sum(_only(series, lambda period: step_ms not in (None, period.step_ms)))

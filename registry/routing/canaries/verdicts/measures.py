@@ -22,15 +22,17 @@ from registry.routing.traffic.latencies import (
 )
 from registry.state.catalog.commands import TryCounts, VersionTries
 
-# A call counts as slow if its latency exceeds a percentile of the other versions'
-# latencies by the factor SLOW_FACTOR, and also by SLOW_MS.
+# Take a percentile of the other versions' latencies. A call counts as slow if it takes
+# more than SLOW_FACTOR times that percentile, and also exceeds the percentile by
+# SLOW_MS.
 SLOW_FACTOR, SLOW_MS = 2.0, 25.0
-# A period gets its own latency limit for slow calls if it includes the latencies of at
-# least this many calls to the other versions.
+# A period gets its own latency limit for slow calls if the period has the latencies of
+# at least this many calls to the other versions.
 MIN_CALLS_LIMIT = 100
 # Each step of a release takes load from the other versions, so they get faster. That
-# would lower the latency limit for slow calls. So the limit from the first step stays
-# in force, but is capped at this multiple of the newly computed limit.
+# would lower the latency limit above which a call counts as slow. To prevent that, the
+# limit from the first step stays in force. But it is capped at RELIEF times the newly
+# computed limit.
 RELIEF = 1.5
 # The length of the time slots by which calls are grouped, to detect short bursts of
 # failures.
@@ -90,7 +92,7 @@ class Period:
 
     minute: int
     step_ms: int
-    # The versions that have just started instances, and so may still be slow.
+    # The versions that have newly started instances, and so may still be slow.
     cold: frozenset[str]
     since_ms: int = 0
     counts: dict[str, Totals] = field(default_factory=dict)
@@ -110,8 +112,8 @@ class Series(NamedTuple):
     each: list[tuple[Period, Evidence]]
     # The latency above which a call counted as slow in the last period.
     limit_ms: float = 0.0
-    # While the version warms up: the smallest difference in the share of bad calls that
-    # matters.
+    # While the version warms up, its share of bad calls must differ by at least this
+    # margin for the difference to matter.
     cold_margin: float = 0.0
     # The other versions' calls just before the release. None if this measure was not
     # recorded for those calls.

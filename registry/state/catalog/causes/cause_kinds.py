@@ -63,7 +63,7 @@ class CauseKind(StrEnum):
     CALLS = auto()
     # The cause is empty.
     NONE = auto()
-    # A newer version has written the cause.
+    # A newer version of the registry has written the cause.
     UNKNOWN = auto()
 
 
@@ -74,10 +74,11 @@ IN_TRANSITION = frozenset({_K.STARTING_AT_SOURCE, _K.ENDING_AT_SOURCE})
 # Causes of a copy that is not listed because of its source (such as Kubernetes): the
 # source says that the instance is starting, stopping or unhealthy.
 BY_SOURCE = IN_TRANSITION | {_K.UNHEALTHY_AT_SOURCE}
-# Causes in which the service, or the source of its copy, reports "unhealthy". Such a
-# report overrides the results of the health checks.
+# The causes that mean that the service itself, or the source of a sync's copy, has
+# reported "unhealthy". This reported status overrides the results of the health checks.
 SAID_UNHEALTHY = BY_SOURCE | {_K.REPORTED_UNHEALTHY}
-# Causes of a status that the service, or the source of its copy, has reported.
+# The causes that mean that the service itself, or the source of a sync's copy, has
+# reported the status.
 SAID = SAID_UNHEALTHY | {_K.REPORTED}
 # Causes in which a health check keeps the instance from being listed.
 FOUND_UNHEALTHY = frozenset({_K.CHECK_FAILED, _K.FLAPPING})

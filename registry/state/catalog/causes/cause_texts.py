@@ -196,7 +196,7 @@ def in_maintenance(maintenance: Drain) -> str:
 
 
 def of_check(beginning: str, result: CheckResult) -> str:
-    """Return a cause that is the result of a named check."""
+    """Return a cause that quotes the id and the output of a named check."""
     output = " ".join(result.output.split())
     parts = (beginning, result.check_id, output)
     return ": ".join(filter(None, parts))[:MAX_CAUSE_LENGTH]
@@ -211,12 +211,12 @@ def of_machine(name: str, cause: str) -> str:
 
 
 def failed_too_long(check_id: str, after_s: float) -> str:
-    """Return the cause of a removal because a named check failed for too long."""
+    """Return the cause for removing an instance whose check failed for too long."""
     return f"{FAILING_TOO_LONG} {after_s:g} s: {check_id}"[:MAX_CAUSE_LENGTH]
 
 
 def replaced(address: str, name: str) -> str:
-    """Return the cause of a removal because service ``name`` took the address."""
+    """Return the cause for removing an instance whose address ``name`` has taken."""
     return f"{REPLACED}{address} belongs to {name} now"[:MAX_CAUSE_LENGTH]
 
 
@@ -293,15 +293,18 @@ def sync_expired(sync: str, ttl_s: float) -> str:
 
 
 def port_closed(sync: str, output: str) -> str:
-    """Return the cause of a copy that seems to have died together with its sync."""
+    """Return the cause of a copy whose port is closed while its sync is silent.
+
+    The instance seems to have died together with the sync.
+    """
     return f"{PORT_CLOSED}{output}, and the sync {sync} is silent"[:MAX_CAUSE_LENGTH]
 
 
 def sync_lost_right(sync: str, ttl_s: float) -> str:
-    """Return the cause for removing a copy that its sync may no longer renew."""
+    """Return the cause for removing a copy whose sync has lost its permission."""
     return f"{SYNC_LOST_RIGHT} {sync} has had no right to register it for {ttl_s:g} s"
 
 
 def sync_removed(sync: str) -> str:
-    """Return the cause for removing a copy whose sync an operator has removed."""
+    """Return the cause for removing a copy after an operator removed its sync."""
     return f"{SYNC_REMOVED} {sync} was removed"

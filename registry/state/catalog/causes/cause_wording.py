@@ -32,7 +32,8 @@ _CODES: tuple[Rewording, ...] = (
 REWORDINGS: tuple[Rewording, ...] = (
     (texts.ALL_EXPIRED, "all registrations at this address have expired"),
     # An operator may have given "time limit reached ..." as the reason for a drain.
-    # This row keeps that cause unchanged, so that it is not shown as an ended drain.
+    # This row leaves the resulting cause unchanged, so that the drain is not shown as
+    # having ended.
     (rf"({texts.TIME_IS_OVER} .)", "$1"),
     *_CODES,
     (
@@ -65,8 +66,9 @@ REWORDINGS: tuple[Rewording, ...] = (
     (r"failure_rate (\d+ %) >= (\d+ %) (of .*)", "$1 $3 failed; the limit is $2"),
     (r"slow (\d+ %) >= (\d+ %) (of .*)", "$1 $3 were slow; the limit is $2"),
 )
-# Puts the cause of a drain into the past tense; applied after REWORDINGS. This is for
-# the cause of a service's state, because the drain may be over when the state is shown.
+# Rewordings that put the cause of a drain into the past tense. They are applied after
+# REWORDINGS, when the drain is shown as the cause of a service's state, because the
+# drain may be over by then.
 IN_THE_PAST: tuple[Rewording, ...] = (
     (r"(machine \S+) is (?=in maintenance)", "it was drained while $1 was "),
     (r"(?=drained\b|in maintenance\b)", "it was "),

@@ -5,18 +5,18 @@ A link stores copies of the service ``shop`` from the datacenter ``west`` as
 instances of ``shop``. These renamed copies are called *stand-ins*. They are derived,
 and never stored.
 
-1. A service is failed over exactly while three conditions hold: it lists no instance of
-   its own, no service whose name differs only in letter case lists one, and a link that
-   allows its failover has a stand-in. The second condition ignores services whose
-   instances are all blocked from the name. Since schema 13, unhealthy instances that
-   the service would list only in panic mode do not prevent a failover. If a service was
-   in panic mode before that upgrade, this rule takes effect at the service's next
-   change.
+1. A service is failed over exactly while three conditions hold. First, the service
+   lists no instance of its own. Second, no other spelling of its name (such as
+   ``Shop``) lists an instance either. Third, some link allows the service to fail over,
+   and has a stand-in for it. The second condition ignores services whose instances are
+   all blocked from the name. Since schema 13, a failover is not prevented by unhealthy
+   instances that the service would list only in panic mode. If a service was in panic
+   mode before that upgrade, this rule takes effect at the service's next change.
 2. If several links qualify, the first in the operator's order is used. But a link's
    datacenter may be gone. Therefore a link ranks lower if its last report is more than
-   ``GONE_S`` older than another link's. It ranks last if it has ended, or has been
-   unable to read its source for ``TAKE_OVER_S``. A link keeps its rank even if all its
-   copies are of versions that the source has rolled back or retired.
+   ``GONE_S`` older than another link's. A link ranks last if it has ended, or has been
+   unable to read its source for ``TAKE_OVER_S``. A link keeps its rank even if the
+   source has rolled back or retired the versions of all its copies.
 3. No stand-in has the address of one of the service's own instances. Since schema 13,
    it cannot have the address of a lost local instance either (see ``vacated``). A call
    to such an address would arrive in this datacenter, not in the other.
@@ -140,7 +140,10 @@ class Failover:
         self._renamed.clear()
 
     def at(self, source: StoredService, key: Key) -> list[Instance]:
-        """Return all stand-ins at one of ``addresses``, oldest first."""
+        """Return all stand-ins at ``key``, oldest first.
+
+        ``key`` must be in ``self.addresses``.
+        """
         copies = copies_at(source, key)
         return [self.stand_in(one) for one in copies if one.status is Status.HEALTHY]
 
@@ -209,7 +212,7 @@ class Failovers(Store):
         return sorted([datacenter_of(n) for n, one in links if not one.is_removed])
 
     def has_link(self, datacenter: str) -> bool:
-        """True if this datacenter has a link that was not removed."""
+        """True if there is a link to ``datacenter``, and that link was not removed."""
         links = self.records
         record = links.get(link_name(datacenter)) if links else None
         return record is not None and not record.is_removed

@@ -7,7 +7,7 @@ The leader is the holder of the lock ``leader:SERVICE`` (see
 1. A service has an election record from the time of its first leader. The record ends
    when the service has neither a leader nor an instance, or when an operator dismisses
    the warning about the missing leader. If the service is down when the record ends,
-   its outage record keeps the election until the service comes back.
+   the service's outage record keeps the election until the service comes back.
 2. While the election record exists, only the leader has the tag. Instances that put the
    tag into their own registration are shown without it.
 3. An election claims only the DNS name ``leader.SERVICE``. The leader may be blocked
@@ -77,9 +77,9 @@ class Elections(Store):
         self._claims = claims
         self.entries: dict[ServiceName, Election] = {}
         self.get = getter(self.entries)
-        # The services whose leader the current command has moved to another address.
-        # Such a leader loses the leadership, because the process at the new address
-        # holds no lock.
+        # The services whose leader has just been moved to another address by the
+        # current command. Such a leader loses the leadership, because the process at
+        # the new address holds no lock.
         self.moved: list[tuple[ServiceName, When]] = []
         self.concerns_while = self.entries
 
@@ -87,7 +87,10 @@ class Elections(Store):
         return key[0] in self.entries
 
     def as_shown(self, registration: Registration) -> Registration:
-        """Return a registration with the leader tag set as its election demands."""
+        """Return a registration with the leader tag added or removed as needed.
+
+        The service's election decides whether the registration has the tag.
+        """
         election = self.get(registration.name)
         if election is None:
             return registration
@@ -96,9 +99,10 @@ class Elections(Store):
     def bars_of(
         self, leader: Registration, rights: tuple[str, ...] | None
     ) -> tuple[Bar, ...]:
-        """Return the block that keeps a new leader from ``leader.SERVICE``, or ().
+        """Return the block on the DNS name ``leader.SERVICE`` for a new leader.
 
-        ``rights`` are the permissions of the leader's token, as in ``Register``.
+        The result is () if the leader is not blocked from that name. ``rights`` are the
+        permissions of the leader's token, as in ``Register``.
         """
         name, bars = leader.name, leader.bars
         if rights is not None:
@@ -115,7 +119,7 @@ class Elections(Store):
         return self._claims.is_registered(name, LEADER) or name in self._claims.barred
 
     def is_vacant(self, name: ServiceName) -> bool:
-        """True if a service holds elections, and has no leader."""
+        """True if a service uses leader election, and has no leader now."""
         election = self.entries.get(name)
         return election is not None and election.end is not None
 
@@ -136,7 +140,7 @@ class Elections(Store):
         self._claims.remove_claims(_claims_of(name, self.entries.pop(name)), position)
 
     def note_move(self, new: Registration, when: When) -> None:
-        """Add the service to ``moved`` if ``new`` is its leader, at another address."""
+        """Add the service to ``moved`` if ``new`` gives its leader a new address."""
         election = self.entries.get(new.name)
         if election is None or not election.is_led_by((new.service_id,)):
             return
@@ -153,9 +157,10 @@ def _claims_of(name: ServiceName, election: Election) -> tuple[Claim, ...]:
 
 
 def claimant(name: ServiceName, bars: tuple[Bar, ...] = ()) -> Registration:
-    """Return a dummy registration of the service that has only the leader tag.
+    """Return a dummy registration for the service, with only the leader tag.
 
-    It lets the rules for blocking a registration from a name apply to an election.
+    The rules that block a name are written for registrations. With this dummy, they can
+    be applied to an election too.
     """
     return Registration(
         name,

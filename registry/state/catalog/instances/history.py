@@ -35,8 +35,8 @@ MAX_TRIES = 64
 class History:
     """Transitions by service, and in the order in which they happened.
 
-    Invariant: ``entries`` holds exactly what the services' lists hold, oldest first;
-    a service without transitions has no list.
+    Invariant: ``entries`` holds exactly the transitions that the lists in
+    ``_by_service`` refer to, oldest first. A service without transitions has no list.
     """
 
     def __init__(self, *, max_in_all: int, max_of_service: int) -> None:
@@ -111,8 +111,8 @@ class History:
     ) -> list[tuple[ServiceName, Transition]]:
         """Return the last transitions with their services, newest first.
 
-        If ``names`` is given, only those services count. Otherwise all local services
-        count, and the remote services of ``datacenters``.
+        If ``names`` is given, only those services count. Otherwise the result covers
+        all local services, plus the remote services of ``datacenters``.
         """
         if names is None:
             lines = reversed(self.entries.values())

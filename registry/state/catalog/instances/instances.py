@@ -56,13 +56,13 @@ class Instances(Store):
         # several instances, all of them are in the service's ``crowds``.
         self.slots: dict[Key, Slot] = {}
         self.services: dict[ServiceName, StoredService] = {}
-        # Looks up the stored service by name. Heartbeats are copied into its instances
-        # only when a reader needs them, so their ``last_heartbeat_ms`` may be out of
-        # date.
+        # Looks up the stored service by name. The ``last_heartbeat_ms`` of the
+        # service's instances may be out of date, because heartbeats are copied into the
+        # instances only when a reader needs them.
         self.service = getter(self.services)
-        # The log index at which a service was last removed. It is reported as the index
-        # of every service without instances, so a service's index never decreases, and
-        # removed names need not be remembered.
+        # The log index at which a service was last removed. Every service without
+        # instances reports this value as its own index. This way, a service's index
+        # never decreases, although the names of removed services are not stored.
         self.removal_index = 0
         # The instances by host and port. Those of other datacenters are left out, as
         # their private addresses may also be in use here.
@@ -77,8 +77,8 @@ class Instances(Store):
         self.footprint = Footprint()
         # The names of this datacenter's services, and of services that are failed over.
         self.names = SortedNames()
-        # The names of remote services, and the counts of all their addresses and of the
-        # healthy ones.
+        # The names of the remote services, their total number of addresses, and the
+        # number of those addresses that are healthy.
         self.remote_names = SortedNames()
         self.remote_addresses = self.remote_healthy = 0
 
@@ -98,7 +98,7 @@ class Instances(Store):
         return self.remote_addresses, self.remote_healthy
 
     def weigh(self, lease: Lease, change: int) -> None:
-        """Add (``change`` is 1) or subtract (-1) a lease in the size totals."""
+        """Add a lease to the size totals (``change`` 1), or subtract it (-1)."""
         self.bytes += change * lease.size_bytes
         self.footprint.count(lease.registration, change)
 
@@ -131,7 +131,10 @@ class Instances(Store):
         return [slot] if crowd is None else [slot for slot, _ in crowd.members.values()]
 
     def slots_on(self, names: Iterable[str]) -> list[Slot]:
-        """Return the instances on a machine with these names, sorted by their keys."""
+        """Return the instances that run on a machine, sorted by their keys.
+
+        ``names`` has the names under which the machine is known.
+        """
         found = {key: self.slot(key) for key in self._machines.guests.of(names)}
         for name in names:
             for key in self.addresses.of_host(name):
@@ -184,10 +187,11 @@ class Instances(Store):
         return keys
 
     def keys_of(self, name: str, host: str, port: int) -> list[Key]:
-        """Return the keys of a service's instance, by any spelling of its host.
+        """Return the keys of a service's instance, given any spelling of its host.
 
-        There is at most one key. Before schema 6 there can be one for each spelling;
-        then the key that is spelled like ``host`` comes first.
+        Since schema 6, there is at most one key. Before schema 6, there can be one key
+        for each spelling. In that case, the key that is spelled like ``host`` comes
+        first.
         """
         if is_remote(name):
             key = (ServiceName(name), canonical_host(host), port)
@@ -236,7 +240,7 @@ class Instances(Store):
                 self._show_renewal(service, self.leases[service_id])
 
     def note_renewal(self, registration: Registration) -> None:
-        """Record a lease renewal. It is copied into the instance at the next read."""
+        """Record a lease renewal. The instance is updated when it is next read."""
         service = self.services.get(registration.name)
         if service is None:  # A machine's record belongs to no service.
             return
@@ -326,7 +330,7 @@ class Instances(Store):
         return shown
 
     def _vacate(self, service: StoredService, key: Key) -> Instance:
-        """Remove an address with its only instance; return the instance."""
+        """Remove an address and its only instance; return that instance."""
         del self.slots[key]
         if MARK in key[0]:
             self.remote_addresses -= 1

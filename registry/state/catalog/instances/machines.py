@@ -13,10 +13,10 @@ history. Its fields are used as follows:
     service_id   derived from the machine's name and those services: see ``record_id``
 
 A machine thus has one record for each set of permissions, and no writer can affect
-services that it may not register. While a record is not healthy, it unlists the
-instances of the services in its ``tags`` that run on the machine. An instance runs on
-the machine if its ``machine`` field, or else its host, matches one of the record's
-names.
+services that it may not register. While a record is not healthy, it unlists each
+instance that runs on the machine and belongs to a service in the record's ``tags``. An
+instance runs on the machine if its ``machine`` field matches one of the record's names.
+For an instance without that field, the host is compared instead.
 """
 
 import hashlib
@@ -61,17 +61,21 @@ def names_of(registration: Registration) -> Iterable[str]:
 
 
 def site_of(registration: Registration) -> str:
-    """Return a copy's machine name if it has one, and otherwise the instance's host."""
+    """Return the machine name of a sync's copy, or else the registration's host.
+
+    A copy without a machine name also gives its host.
+    """
     is_local = registration.copy is not None and registration.machine
     return registration.machine[0] if is_local else registration.host
 
 
 def reach_of(record: Instance) -> Iterable[str]:
-    """Return the machine names whose instances this record affects.
+    """Return the names and addresses under which a machine's record applies.
 
-    A healthy record without checks only describes its machine, so it applies only under
-    the machine's name, not under its addresses. That lets thousands of machines share
-    one address without a write to one machine affecting the others.
+    The record affects the instances that run under those names. A healthy record
+    without checks only describes its machine, so it applies only under the machine's
+    name, not under its addresses. As a result, thousands of machines can share one
+    address, and a write to one machine does not affect the others.
     """
     if record.results or record.status is not Status.HEALTHY:
         return names_of(record.registration)
@@ -118,8 +122,9 @@ class Machines(Store):
         self.slots: dict[InstanceKey, Slot] = {}
         self.shown: dict[InstanceKey, Instance] = {}
         self.records = _KeysByName()
-        # Maps a machine name to the records that affect its instances. Some records are
-        # indexed only under their first name; see ``reach_of``.
+        # Maps a machine name to the records that affect the instances on that machine.
+        # Some records are indexed only under their machine's first name; see
+        # ``reach_of``.
         self.reaching = _KeysByName()
         # The records that are not healthy.
         self.blocking = _KeysByName()
@@ -187,9 +192,9 @@ class Machines(Store):
     def verdict(self, registration: Registration, status: Status) -> _Verdict | None:
         """Return the status, cause and time that an instance gets from its machine.
 
-        ``status`` is the instance's own status. If the instance has failed, maintenance
-        of its machine overrides that status, but a failure of the machine does not.
-        Returns None if the instance keeps its status.
+        ``status`` is the instance's own status. A failed instance takes on its
+        machine's status if the machine is in maintenance, but not if the machine has
+        failed too. Returns None if the instance keeps its status.
         """
         r = registration
         case = r.machine or r.host, r.name, r.datacenter, status
@@ -209,8 +214,8 @@ class Machines(Store):
         return None
 
     def _covering(self, keys: _KeysByName, guest: Registration) -> list[Instance]:
-        # Local machines never cover a remote instance, although it may have the same
-        # address as one of them.
+        # A local machine's record never applies to a remote instance, even if the
+        # instance has the same address as the machine.
         if guest.datacenter:
             return []
         found = [self.shown[key] for key in keys.of(names_of(guest))]

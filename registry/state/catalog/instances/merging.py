@@ -128,8 +128,8 @@ def _move_breaker(state: State, key: Key, target: Key, better: Key, when: When) 
     if forced:
         breaker = max(forced, key=lambda each: each.epoch)
     if breaker is None:
-        # Store a closed breaker with a new version number (epoch), so that late
-        # messages about the other instance's breaker are refused.
+        # Store a closed breaker with a new version number (epoch). Late messages about
+        # the breaker that was dropped in the merge are then refused.
         breaker = Breaker(
             BreakerState.CLOSED, SPELLINGS_MERGED, when.at_ms, when.position
         )

@@ -21,9 +21,9 @@ several services:
    Otherwise a restart, or a tag that moves to another instance, would hand the name to
    a rival service.
 5. Copies from another datacenter claim nothing. Their token is unknown. So in a
-   failover they are blocked from a name if other local services have claimed it and
-   their own service has not. These blocks are not stored, so they begin and end with
-   those claims.
+   failover, a copy is blocked from a name that other local services have claimed,
+   unless the copy's own service has claimed that name too. These blocks are not stored,
+   so they begin and end with those claims.
 6. An election in `db` claims `leader.db`, even while there is no leader.
 7. If a Consul or Eureka client has no permission to discover the senior service, its
    lookup of the name returns the blocked service instead.
@@ -58,10 +58,11 @@ from registry.support.names.remote_names import is_remote, plain_name
 # for the service's name in any letter case.
 Claim = tuple[ServiceName, str]
 SPELLING = ""
-# WHOLE marks the claim that a service with a dot in its name, such as `primary.db`, has
-# on that DNS name. WITH_PORT marks the claim on a service name such as `shop:80`, which
-# xDS could read as `shop`. The markers cannot collide with tags, which are lower case
-# in a claim.
+# Two markers that take the place of a claim's tag. A service with a dot in its name,
+# such as `primary.db`, also claims that name in DNS: WHOLE marks this claim. WITH_PORT
+# marks the claim on a service name such as `shop:80`, which xDS could read as `shop`.
+# The markers cannot collide with real tags, because a claim stores its tag in lower
+# case.
 WHOLE, WITH_PORT = "DNS", "PORT"
 PORT = re.compile(r":[0-9]{1,5}\Z")
 
@@ -109,19 +110,19 @@ class NameClaims(Store):
         # another service's claim on the same name have an entry; all others count as
         # the oldest.
         self.since: dict[Claim, int] = {}
-        # The claims that no registration uses any more, each with the log position at
-        # which its last registration left, oldest first. Beyond the limits, the oldest
-        # claims end early.
+        # The claims that no registration uses any more, oldest first. Each claim maps
+        # to the log position at which its last registration ended. If there are more
+        # unused claims than the limits allow, the oldest end early.
         self.left: OrderedDict[Claim, int] = OrderedDict()
-        # The tags of the unused claims in ``left``, by service and oldest first. Each
-        # service has a limit, so that a service that keeps changing its tags cannot
-        # evict the claims of others.
+        # For each service, the tags of its unused claims in ``left``, oldest first. The
+        # number of these tags is limited per service. Otherwise a service that keeps
+        # changing its tags could evict the claims of other services.
         self._left_tags: dict[str, dict[str, None]] = {}
-        # For each claim in ``since``, this counts every (service, tag) pair that could
-        # compete with the claim, whether or not a service has claimed that pair. A new
-        # claim is looked up here to see whether an earlier rival exists. That is needed
-        # because ``_rivals`` does not find every rival: it finds `shop` from `shop:80`,
-        # but not `shop:80` from `shop`.
+        # Tells whether a new claim has an earlier rival. For each claim in ``since``,
+        # this counts every (service, tag) pair that could compete with the claim, even
+        # if no service has claimed that pair. A new claim is then looked up among these
+        # pairs. ``_rivals`` alone is not enough, because it does not find every rival:
+        # given `shop:80` it finds `shop`, but given `shop` it does not find `shop:80`.
         self._contested: Counter[tuple[str, str]] = Counter()
         # Maps a lower-case name to its spellings in ``counts`` that have a capital
         # letter.
@@ -239,9 +240,10 @@ class NameClaims(Store):
     def join(self, name: ServiceName, tags: tuple[str, ...]) -> bool:
         """A fast path of ``add`` for a registration without annotations.
 
-        It works only if current registrations already hold every claim that the new one
-        needs, and no other service had those names earlier. Then the token's
-        permissions do not matter. Otherwise it returns False and changes nothing.
+        The fast path applies only if existing registrations already hold every claim
+        that the new registration needs, and no other service had those names earlier.
+        The token's permissions do not matter in that case. If the fast path does not
+        apply, this method returns False and changes nothing.
         """
         counts, wanted = self.counts.get(name), _wanted(name, tags, "")
         if counts is None:
@@ -254,7 +256,7 @@ class NameClaims(Store):
         return True
 
     def remove(self, registration: Registration, position: int) -> None:
-        """Release the claims of a registration that was added."""
+        """Release the claims of a registration that was passed to ``add`` earlier."""
         if registration.bars:
             _count_down(self.barred, registration.name)
         if claims := claims_of(registration):
@@ -292,7 +294,7 @@ class NameClaims(Store):
         return next(iter(self.left.values()), 0)
 
     def forget_before(self, position: int, count: int) -> None:
-        """End up to ``count`` claims that are unused since before ``position``."""
+        """End up to ``count`` claims that became unused before ``position``."""
         for _ in range(count):
             if not 0 < self.oldest() < position:
                 return

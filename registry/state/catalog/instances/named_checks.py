@@ -57,7 +57,7 @@ class MarkedResult(CheckResult, frozen=True, gc=False):
 
 
 def awaits_report(result: CheckResult) -> bool:
-    """True if a reported check's result is a placeholder until its first report."""
+    """True if a TTL check still has its placeholder instead of a real result."""
     return result.output == NOT_REPORTED and type(result) is not MarkedResult
 
 
@@ -67,22 +67,25 @@ def awaits_probe(result: CheckResult) -> bool:
 
 
 def is_overdue(check: NamedCheck, result: CheckResult) -> bool:
-    """True if a reported check fails because its TTL is over."""
+    """True if a TTL check fails because no result has arrived within its TTL."""
     return result.output == no_report_for(check.ttl_seconds)
 
 
 def as_own_note(result: CheckResult) -> CheckResult:
-    """Mark a service's report, so that it is not mistaken for a missing report."""
+    """Mark a result as sent by the service, so it is not taken for a placeholder."""
     return MarkedResult(**asdict(result), is_own_note=True)
 
 
 def no_report_for(ttl_seconds: float) -> str:
-    """Return the output of a reported check whose TTL is over."""
+    """Return the output of a TTL check that has had no result within its TTL."""
     return f"no report for {ttl_seconds:g} s"
 
 
 def place_of(registration: Registration, check_id: str) -> int | None:
-    """Return the list position of a check and its result; None for an unknown id."""
+    """Return the index of a check in the registration; None for an unknown id.
+
+    The check's result has the same index among the results.
+    """
     for place, check in enumerate(registration.checks):
         if check.id == check_id:
             return place
@@ -179,7 +182,10 @@ def with_findings(
     findings: tuple[CheckFinding, ...],
     when: When,
 ) -> Results:
-    """Return the results after a probe; ``results`` itself if no state changed."""
+    """Return the results after a probe.
+
+    If no check has changed its state, return the same ``results`` object.
+    """
     found = {finding.check_id: finding for finding in findings}
     after = list(results)
     for place, check in enumerate(registration.checks):
@@ -263,7 +269,7 @@ class CheckResults(Store):
         return self.entries.get(ServiceId(service_id), ())
 
     def bodies_of(self, service_id: str) -> Bodies:
-        """Return the start of the response bodies of a registration's failing checks.
+        """Return how the response body begins for each failing check of a registration.
 
         Each pair is the id of a check (empty if it has none) and a text. The text comes
         from the service, so it must never be copied into a cause, an event or a log.
