@@ -153,8 +153,8 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.keep_body_from",
         "HEALTH_CHECK_KEEP_BODY_FROM",
         networks(or_none=True),
-        "networks whose error pages are shown when a check fails; the registering"
-        " machine's pages are always shown",
+        "networks for which a failed check's response body is shown; it is always shown"
+        " for the machine that registered the check",
     ),
     Setting(
         "health_check.tls_verify",
@@ -180,7 +180,8 @@ SETTINGS: tuple[Setting, ...] = (
         "SERVICE_REGISTRY_EXCLUSIVE_ADDRESS",
         one_of("warn", "replace"),
         "when a second service registers at an address: warn, or replace the first"
-        ' service; with tokens, replacing needs `register = ["*"]` or pods that log in',
+        ' service; with tokens, replacing needs `register = ["*"]` or ServiceAccount'
+        " logins",
     ),
     Setting(
         "consul.datacenter",
@@ -300,7 +301,7 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.single",
         "SERVICE_REGISTRY_SINGLE",
         parse_flag,
-        "allow running without peers even in Kubernetes, or with cluster.node_id set",
+        "allow running without peers, even in Kubernetes or if cluster.node_id is set",
     ),
     Setting(
         "cluster.read_replica",
@@ -331,8 +332,8 @@ SETTINGS: tuple[Setting, ...] = (
         "metrics.open_details",
         "SERVICE_REGISTRY_METRICS_OPEN_DETAILS",
         parse_flag,
-        "show healthy services, owners and runbooks even without a token; needs"
-        " auth.open_metrics",
+        "show healthy services, owners and runbooks in /metrics even without a token;"
+        " needs auth.open_metrics",
     ),
     Setting(
         "tls.cert_file",
