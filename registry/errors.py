@@ -159,7 +159,7 @@ class AddressDenied(BadRequest):
 
 
 class NotOffered(BadRequest):
-    """The request writes to a feature that another protocol has, but we lack."""
+    """The request writes to a feature of another protocol that we do not offer."""
 
     code = "not_offered"
     title = "The registry lacks this feature"
@@ -182,7 +182,8 @@ class MalformedRequest(BadRequest):
 class ClientGone(BadRequest):
     """The client disconnected before it got a response.
 
-    So this error shows only in `registry why` and in the metrics.
+    No client receives this error, so it appears only in `registry why` and in the
+    metrics.
     """
 
     code = "client_gone"
@@ -216,7 +217,7 @@ class EncodedBody(BadRequest):
 
 
 class HeadTooLarge(BadRequest):
-    """A header line is too long, or there are too many."""
+    """A header line is too long, or there are too many headers."""
 
     status = 431
     code = "head_too_large"
@@ -262,7 +263,7 @@ class LocalOnly(RegistryError):
 
 
 class SentByPage(RegistryError):
-    """Another site's page sent this write (CSRF); ``detail`` says what to do."""
+    """A web page of another site sent this write (CSRF). ``detail`` has advice."""
 
     status = 403
     code = "sent_by_page"
@@ -381,7 +382,7 @@ class UnknownSync(RegistryError):
 
 
 class SyncHeld(RegistryError):
-    """Only the process that holds a sync changes its copies."""
+    """Only the process that holds a sync may change that sync's copies."""
 
     status = 409
     code = "sync_held"
@@ -390,7 +391,7 @@ class SyncHeld(RegistryError):
 
 
 class LinkToItself(RegistryError):
-    """A link names this datacenter, or reads this cluster."""
+    """A link is named after our own datacenter, or reads from our own cluster."""
 
     status = 409
     code = "link_to_itself"
@@ -730,7 +731,10 @@ class UpgradePending(NotReplicated):
 
 
 class MembersUnknown(NotReplicated):
-    """A new cluster refuses commands of newer schemas until it reaches all members."""
+    """A new cluster has not reached all of its members yet.
+
+    Until it has, it refuses the commands that need a newer schema.
+    """
 
     code = "members_unknown"
     title = "This new cluster has not reached all of its members yet"
@@ -762,7 +766,7 @@ class NotCaughtUp(RegistryError):
 
 
 class KeysMissing(RegistryError):
-    """This replica has not yet fetched the key that signed the token."""
+    """This replica has not yet fetched the public key that verifies the token."""
 
     status = 503
     code = "keys_missing"

@@ -26,16 +26,16 @@ TEST_KEY, TEST_VALUE = "registry-test", "true"
 # Separates a service's name from its datacenter, as in `shop@west`; see
 # ``remote_names``.
 MARK = "@"
-# A link appends this to the digest of a copy whose version was rolled back or retired
-# (``is_held_back``). The digest is used because replicas of 0.4.0 store any digest, but
-# would drop a new field and refuse a new annotation.
+# A link appends this mark to a copy's digest if the copy's version was rolled back or
+# retired (``is_held_back``). The mark is in the digest because replicas of version
+# 0.4.0 store any digest, but would drop a new field and refuse a new annotation.
 HELD_BACK_MARK = "+held_back"
 
 MetadataValue = str | int | float | bool
-# Metadata keys of the registrations that `registry import` makes. The source is the
-# registry that it imports from. On an imported copy, COPY_MARK's value begins with the
-# source's address. On a copy that was exported to the source, EXPORT_MARK's value is
-# our cluster's id.
+# Two metadata keys that `registry import` sets on the copies that it makes. It copies
+# instances in both directions between our cluster and a *source*, such as Consul. A
+# copy in our cluster has COPY_MARK, whose value begins with the source's address. A
+# copy in the source has EXPORT_MARK, whose value is our cluster's id.
 COPY_MARK, EXPORT_MARK = "registry-import", "registry-export"
 
 
@@ -78,7 +78,8 @@ class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # might never pass. If it passes, the instance counts as alive. If it fails, the
     # instance stays healthy as long as it sends heartbeats.
     is_lenient: bool = False
-    # Schema 8. A second probe of a lenient check; it is enough if one of them passes.
+    # Schema 8. A second probe for a lenient check. The check passes if either probe
+    # passes.
     other: OtherProbe | None = None
 
 
@@ -96,9 +97,9 @@ REPORTED_KIND = "reported"
 # Every HTTP probe has this header, so that no replica mistakes the probe for a local
 # client. A check can change the value, but cannot remove the header.
 PROBE_HEADER = "X-Registry-Probe"
-# The header that marks a check that was registered from outside the replica's machine.
-# The mark is a header because a new field would need a new schema. This way it also
-# works in a cluster whose upgrade is not finalized.
+# This header marks a check whose registration came from outside the replica's machine.
+# The mark is a header because a new field would need a new schema. A header also works
+# in a cluster whose upgrade is not finalized.
 FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
 # A value of PROBE_HEADER with this prefix carries the check's ``alias``. Unlike a new
 # field, a header needs no new schema: older replicas simply store the header, and probe
@@ -147,7 +148,7 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
 
     @property
     def only_reads(self) -> bool:
-        """True unless its probe is an HTTP request with a body, or not GET or HEAD."""
+        """True unless the check sends a body, or a method other than GET or HEAD."""
         return self.method.upper() in ("", "GET", "HEAD") and not self.body
 
     @property
@@ -174,8 +175,8 @@ class CheckResult(
     check_id: str
     state: CheckState
     output: str
-    # The log position since which the check has been failing. If it is not failing, the
-    # position of its last finding.
+    # If the check is failing, the log position at which it began to fail. Otherwise the
+    # log position of its last ``CheckFinding``.
     position: int
     # The wall time since which the check has had this state. For display only.
     since_ms: int
@@ -231,23 +232,24 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     check: Check | None = None
     # The named checks. Schema 7.
     checks: tuple[NamedCheck, ...] = ()
-    # Schema 7. Key-value pairs that a protocol must return to its own clients. They
-    # mean nothing to the catalog and, unlike metadata, other clients do not see them.
+    # Schema 7. Key-value pairs that a protocol must return to its own clients. The
+    # catalog does not interpret these pairs. Unlike metadata, they are not shown to
+    # other clients.
     annotations: tuple[tuple[str, str], ...] = ()
     # This field and the three below need schema 9. Until the cluster has switched to
-    # that schema, the catalog ignores them, as older versions do. So a command may
-    # carry them without requiring schema 9.
+    # that schema, the catalog ignores the four fields, as older versions do. So a
+    # command may carry them without requiring schema 9.
     #
     # True if the registration is an instance of its own, even at a shared address.
     is_separate: bool = False
     # True if the registration can coexist with those of other services at its address:
     # it does not end them, and they do not end it.
     shares_address: bool = False
-    # The names and addresses of the machine that it runs on. If empty, ``host`` is
-    # used.
+    # The names and addresses of the machine that the instance runs on. If empty,
+    # ``host`` is used.
     machine: tuple[str, ...] = ()
-    # The address that it was registered from. Set only if a check may store response
-    # bodies from that address.
+    # The address from which the registration was sent. It is set only if a check may
+    # store response bodies that come from that address.
     origin: str = ""
     # Set if a sync maintains this registration. Schema 10.
     copy: Copy | None = None
@@ -260,7 +262,7 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def datacenter(self) -> str:
-        """The datacenter that a link has copied it from. Empty for a local instance."""
+        """The datacenter that a link copied the instance from; empty if local."""
         return "" if self.copy is None else self.copy.sync.partition(MARK)[2]
 
     @property
@@ -298,7 +300,7 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def has_http_check(self) -> bool:
-        """True if one of its probes is HTTP, and so gets responses with a body."""
+        """True if any of its probes uses HTTP, and so can get a response body."""
         check = self.check
         probes = (check, check and check.other, *self.checks)
         return bool(self.health_endpoint) or any(p and p.kind == "http" for p in probes)
@@ -327,8 +329,8 @@ class Registration(
     """One registration of an instance, as the catalog stores it."""
 
     service_id: ServiceId
-    # The log position of the command that created it. Messages about another generation
-    # are stale (invariant I5).
+    # The log position of the command that created this registration. A message that
+    # names another generation is stale (invariant I5).
     generation: int
     registered_at_ms: int
     # 0 means that the registration never expires.
@@ -477,8 +479,8 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
     status: Status
     # Why the instance has this status, for people and `why`; never empty.
     cause: str
-    # The wall time at which one of its registrations was last known to be alive, for
-    # example by a heartbeat. For display only.
+    # The wall time at which one of the instance's registrations was last known to be
+    # alive, for example by a heartbeat. For display only.
     last_heartbeat_ms: int
     # How many registrations the instance has (1 to 64).
     registrations: int
@@ -499,5 +501,5 @@ class Instance(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_ejected(self) -> bool:
-        """True if its circuit breaker has ejected it."""
+        """True if the instance's circuit breaker has ejected the instance."""
         return self.breaker is not None and self.breaker.state in CUT_OFF

@@ -1,8 +1,9 @@
 """Finds out from the history why an address has left a service's list.
 
 A stand-in (an instance of another datacenter that is listed during a failover) has no
-entries in the service's own history. It leaves the list because its copy has ended or
-is not healthy, or because the failover has ended or has moved to another datacenter.
+entries in the service's own history. A stand-in leaves the list because its copy has
+ended or is not healthy, or because the failover has ended or has moved to another
+datacenter.
 """
 
 from collections.abc import Iterator, Sequence

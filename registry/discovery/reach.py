@@ -32,7 +32,7 @@ MAX_KEPT, KEPT_BYTES = 50_000, 600
 
 
 class Gap(Struct, frozen=True, gc=False):
-    """A route that leads to no instance of its service, nor to a stand-in."""
+    """A route that leads neither to an instance of its service nor to a stand-in."""
 
     route: Route
     is_for_leader: bool
@@ -49,7 +49,8 @@ class Reach(Struct, frozen=True, gc=False):
     # The routes that lead to no instance, in the policy's order. The default route
     # comes last.
     gaps: tuple[Gap, ...] = ()
-    # How many of its own listed instances have a rolled-back or retired version.
+    # How many of the service's own listed instances have a rolled-back or retired
+    # version.
     retired: int = 0
 
 
@@ -60,7 +61,7 @@ _kept = WeakKeyDictionary[object, Cache[str, tuple[object, Reach]]]()
 
 
 def policy_matters(catalog: Catalog, name: str) -> bool:
-    """True if the policy of a service can affect the state of that service."""
+    """True if a service's policy can affect the service's state, such as `down`."""
     policy = catalog.policies.in_force(name)
     if policy.routes or not policy.failover:
         return bool(policy.routes)
@@ -149,7 +150,8 @@ def _sample(service: Callee, origin: Policy, taken: set[tuple[str, int]]) -> Cal
     """Reduce a service to one instance of each kind that routing can distinguish.
 
     ``service`` may be the failover target of the service that was called. ``origin`` is
-    the policy of the called service, and ``taken`` holds its addresses.
+    the policy of the called service, and ``taken`` holds the addresses of the called
+    service.
     """
     if (view := service.view) is None:
         return service

@@ -44,7 +44,7 @@ class Consistency:
 class InstanceFilter:
     """Which instances a list or a pick accepts; all conditions must hold."""
 
-    # None lists every status.
+    # If None, instances of every status are accepted.
     status: Status | None = Status.HEALTHY
     tags: tuple[str, ...] = ()
     # Pairs of name and value; an empty value asks for instances without that label.
@@ -159,12 +159,15 @@ class Discovery:
         return self._catalog.counts(name)[0] > 0
 
     def none_healthy(self, names: Iterable[str]) -> list[str]:
-        """Return which of these services have local instances, but none healthy."""
+        """Return the services in ``names`` that have no healthy local instance.
+
+        Services without any local instance are left out.
+        """
         found = filter(None, map(self._catalog.instances.service, names))
         return sorted(service.name for service in found if not service.healthy)
 
     def size(self, names: Collection[str] | None, *, with_remote: bool = False) -> int:
-        """Return the approximate instance count of these services, or all if None."""
+        """Estimate the instance count of these services; None means all services."""
         if names is None:
             remote = self._catalog.instances.remote_counts[0] if with_remote else 0
             return self._catalog.instances.count + remote
@@ -178,8 +181,8 @@ class Discovery:
     def service(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
         """List the instances of one service.
 
-        For an unknown service, the list is empty, and its index is the index at which
-        any service was last removed.
+        For an unknown service, the list is empty, and the result's index is the log
+        index of the most recent removal of any service.
         """
         view = self._catalog.service(name)
         if view is None:
@@ -187,12 +190,12 @@ class Discovery:
         return ServiceAnswer(name, view.index, listed_in(view, wanted))
 
     def candidates(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
-        """Return the candidates for a list, which the caller must still filter.
+        """Return a service's instances before the filter ``wanted`` is applied.
 
-        This lets the caller apply ``wanted`` to a large service in slices. If
-        ``wanted`` is HEALTHY or EVERY, it is already applied. Healthy but ejected
-        instances are left out, unless no other instance matches. The result does not
-        change later.
+        The calling code applies the filter, and can do so in slices for a large
+        service. Only the filters HEALTHY and EVERY are already applied. Healthy but
+        ejected instances are left out, unless no other instance matches. The result
+        does not change later.
         """
         view = self._catalog.service(name)
         if view is None:
@@ -239,11 +242,11 @@ class Discovery:
         return drain or self._catalog.maintenance(registration.service_id)
 
     def instance(self, key: Key) -> Instance | None:
-        """Return an instance in any status."""
+        """Return the instance at an address, whatever its status is."""
         return self._catalog.shown(key)
 
     def crowd(self, key: Key) -> Sequence[Instance]:
-        """Return all instances at an address that has several; otherwise nothing."""
+        """Return all instances at an address, or () unless it has several."""
         catalog = self._catalog
         return catalog.instances_at(key) if catalog.count_at(key) > 1 else ()
 

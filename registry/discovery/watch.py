@@ -25,9 +25,9 @@ MAX_REMEMBERED = 50_000
 # How many watchers are woken per iteration of the event loop. They all do their work in
 # the next iteration, and the pacer cannot limit how long that iteration takes.
 MAX_WOKEN = 1_000
-# How long a new watcher may wait while this replica shuts down. It must get its
-# response before the replica exits, but an immediate response would make it poll in a
-# tight loop.
+# How long a new watcher may wait while this replica shuts down. The watcher must get
+# its response before the replica exits, but an immediate response would make it poll in
+# a tight loop.
 LATE_WAIT_S = 1.0
 
 # The log index of a change, and the key of the instance or policy that changed.
@@ -39,7 +39,7 @@ ANYTHING = frozenset((ALL_DATACENTERS,))
 
 
 def is_policy(key: Key) -> bool:
-    """True if the change is to a service's policy. Its key then has no host."""
+    """True if the changed item is a service's policy, whose ``Key`` has no host."""
     return not key[1]
 
 
@@ -67,8 +67,8 @@ class Watch(Listener):
         self.floor = 0
         # The index of the last change of any of our own services.
         self.latest = 0
-        # The index of the last change in each other datacenter, if that is after
-        # ``floor``.
+        # For each other datacenter, the log index of its last change, if that index is
+        # above ``floor``.
         self._latest_there: dict[str, int] = {}
         # The waiting watchers, by what they watch. All watchers of other datacenters
         # are stored under the key ``ANYTHING``.
@@ -82,8 +82,8 @@ class Watch(Listener):
         self.changed([(name, "", 0)])
 
     def vacated_changed(self, name: ServiceName) -> None:
-        # Watchers learn of vacated addresses (see ``Catalog.vacated``) from the
-        # service's policy event, so send that event.
+        # Watchers learn about vacated addresses, which failovers must avoid (see
+        # ``Catalog.vacated``), from the service's policy event. So send that event.
         self.policy_changed(name)
 
     def changed(self, keys: list[Key]) -> None:

@@ -80,10 +80,10 @@ class CheckRenewals:
             self._put(checked)
 
     def failed(self, checked: RunningCheck) -> None:
-        """After a failed probe, make the renewal that an earlier passed probe skipped.
+        """After a failed probe, renew the lease for an earlier passed probe.
 
-        The renewal cannot wait, as it is possible that no further probe passes before
-        the lease ends.
+        This is needed only if that passed probe skipped its renewal. The renewal cannot
+        wait, because there may be no further passed probe before the lease ends.
         """
         if checked.has_passed_since and not checked.judgement.is_expired:
             self._put(checked)
@@ -157,7 +157,7 @@ class StatusChanges:
         return checked.is_in_flight or checked.waiting is not None
 
     async def run(self) -> None:
-        """Propose until cancelled."""
+        """Propose the queued status changes, until cancelled."""
         await self._queue.run(self._propose, in_flight=MAX_STATUS_CHANGES)
 
     async def _propose(self, key: InstanceKey) -> None:
@@ -238,7 +238,7 @@ class StaleStatuses:
     new version with a wrong path is rolled back), an older registration without a check
     may become the newest again. The older registration is kept alive by heartbeats, so
     the `unhealthy` status that the check set no longer applies. The status `starting`
-    is also reset, if only the removed check could have ended it.
+    is also reset, unless the older registration itself asked for that status.
     """
 
     def __init__(self, context: ReplicaContext) -> None:
@@ -246,9 +246,9 @@ class StaleStatuses:
         self._queue: WorkQueue[InstanceKey, InstanceKey] = WorkQueue()
 
     def look(self, slot: Slot) -> None:
-        """Queue a reset of the status, if a check may have set that status.
+        """Queue a reset of an instance's status, if a check may have set it.
 
-        The instance has no check now.
+        Call this only for an instance that no longer has a check.
         """
         if _is_by_check(slot):
             self._queue.put(slot.instance_key, slot.instance_key)
@@ -282,8 +282,9 @@ class StaleStatuses:
 
 def _is_by_check(slot: Slot) -> bool:
     if slot.status is Status.STARTING:
-        # This may be a false positive. ``_take_back`` skips the instance if its own
-        # registration asked for the status `starting`.
+        # A check may not be the reason for this status. That is harmless, because
+        # ``_take_back`` skips the instance if its own registration asked for the status
+        # `starting`.
         return True
     is_found = kind_of(slot.cause) in FOUND_UNHEALTHY
     return is_found and slot.status is Status.UNHEALTHY

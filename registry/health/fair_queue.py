@@ -31,9 +31,10 @@ from registry.state.catalog.limits import with_reserve
 
 CENSUS_EACH_S = 1.0
 MAX_LARGE = 16
-# The most keys that one call of ``regroup`` moves to another user's queue.
+# The most waiting items that one call of ``regroup`` moves to another user's queue.
 MAX_MOVED = 256
-# A probe timeout counts as long if it exceeds this, which is Consul's default.
+# A probe timeout counts as long if it exceeds this value. The value is Consul's default
+# timeout.
 LONG_TIMEOUT_S = 10.0
 # ``_SMALL`` is the user for all small families, and ``_NEW`` the user for services that
 # the last census did not see. ``_LONG`` is the prefix for checks with long timeouts. No
@@ -53,7 +54,8 @@ class Places:
         self._clock = clock
         self._limit = self._former_limit = limit
         self._services: dict[Hashable, str] = {}
-        # The places that were taken before the limit was last lowered.
+        # The places (slots of the limit) that were taken before the limit was last
+        # lowered.
         self._earlier: set[Hashable] = set()
         self._census: Census | None = None
         self._counted_s = -inf
@@ -81,14 +83,14 @@ class Places:
             self._held[self.user_of(service)] += 1
 
     def give_back(self, place: Hashable) -> None:
-        """Free a place."""
+        """Free a slot that ``take`` has taken."""
         service = self._services.pop(place)
         self._earlier.discard(place)
         if self._census is not None:
             self._held[self.user_of(service)] -= 1
 
     def admits(self, service: str) -> bool:
-        """True if a service may take another place."""
+        """True if a service may take another slot of the limit."""
         used = len(self._services)
         if used < self._limit and self._census is None:
             return True
@@ -138,18 +140,18 @@ def _like(name: str, user: str) -> str:
 
 
 class FairQueue[K: Hashable]:
-    """Queues the keys that wait for a free slot in all of the given ``limits``.
+    """Queues the items (``key``) that need a free slot in each of the ``limits``.
 
     There is one queue for each group of services ("user", see the top of this file).
-    When ``first`` finds no key, the caller must call ``regroup``. While keys wait, the
-    caller must call ``first`` again within ``CENSUS_EACH_S``.
+    When ``first`` finds no item, the calling code must call ``regroup``. While items
+    wait, it must call ``first`` again within ``CENSUS_EACH_S``.
     """
 
     def __init__(self, service_of: Callable[[K], str], *limits: Places) -> None:
         self._service_of = service_of
         self._limits = limits
-        # Maps each user to its waiting keys, and each key to the time when it began to
-        # wait. Empty queues are removed.
+        # Maps each user to its waiting items, and each item to the time when it began
+        # to wait. Empty queues are removed.
         self._queues: dict[tuple[str, ...], OrderedDict[K, float]] = {}
         self._users: dict[K, tuple[str, ...]] = {}
 
@@ -157,7 +159,7 @@ class FairQueue[K: Hashable]:
         return len(self._users)
 
     def put(self, key: K, since_s: float) -> None:
-        """Queue a key, unless it is already queued."""
+        """Queue an item, unless it is already queued."""
         if key not in self._users:
             user = self._users[key] = self._user_of(key)
             if user not in self._queues:
@@ -165,23 +167,23 @@ class FairQueue[K: Hashable]:
             self._queues[user][key] = since_s
 
     def discard(self, key: K) -> None:
-        """Remove a key if it is waiting."""
+        """Remove an item from its queue, if it is waiting."""
         if (user := self._users.pop(key, None)) is not None:
             del self._queues[user][key]
             if not self._queues[user]:
                 del self._queues[user]
 
     def clear(self) -> None:
-        """Remove all keys."""
+        """Remove all waiting items."""
         self._queues, self._users = {}, {}
 
     def shed(self) -> None:
-        """Drop the oldest key of the longest queue."""
+        """Drop the oldest item of the longest queue."""
         longest = max(self._queues.values(), key=len)
         self.discard(next(iter(longest)))
 
     def first(self) -> tuple[K, float] | None:
-        """Return the oldest key that may start, and when it began to wait."""
+        """Return the oldest item that may start, and when it began to wait."""
         found = None
         for queue in self._queues.values():
             key, since_s = next(iter(queue.items()))
@@ -195,9 +197,9 @@ class FairQueue[K: Hashable]:
         return found
 
     def regroup(self) -> bool:
-        """Move keys to another queue if the last census changed their user.
+        """Move items to another queue if the last census changed their user.
 
-        Moves at most MAX_MOVED keys. Returns False if no key was moved.
+        Moves at most MAX_MOVED items. Returns False if no item was moved.
         """
         moved = 0
         for user, queue in list(self._queues.items()):
@@ -212,11 +214,11 @@ class FairQueue[K: Hashable]:
 
     @property
     def since_s(self) -> float:
-        """When the oldest key began to wait, or infinity if the queue is empty."""
+        """When the oldest item began to wait, or infinity if the queue is empty."""
         return min([next(iter(q.values())) for q in self._queues.values()], default=inf)
 
     def older_than(self, time_s: float) -> list[K]:
-        """Return the keys that have waited since before a time."""
+        """Return the items that began to wait before ``time_s``."""
         queues = self._queues.values()
         return [key for q in queues for key, since_s in q.items() if since_s < time_s]
 

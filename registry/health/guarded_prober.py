@@ -2,8 +2,8 @@
 
 - A probe that does not end is cancelled, and counts as a failure of the instance.
 - A probe that raises an unexpected exception is logged, and is inconclusive.
-- A probe that fails while this process was stalled until after the timeout is
-  inconclusive: the response may have arrived while the process could not read it.
+- A failed probe is inconclusive if this process was stalled past the timeout: the
+  response may have arrived while the process could not read it.
 
 Each process that probes wraps its prober in a ``GuardedProber``.
 """
@@ -44,7 +44,7 @@ class GuardedProber:
         self._logged_s = -LOGGED_EACH_S
 
     def probe(self, target: ProbeTarget) -> Coroutine[None, None, ProbeResult]:
-        """Probe a target once, and its alternative at the same time."""
+        """Probe a target once. Probe its ``alternative``, if any, concurrently."""
         if target.alternative is not None:
             return self._probe_either(target, target.alternative)
         return self._probe_one(target)

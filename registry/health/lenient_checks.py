@@ -39,7 +39,7 @@ class LenientChecks:
             self._known[checked.service_id] = _Known(checked, self._clock.now_s())
 
     def forget(self, checked: RunningCheck) -> None:
-        """Stop tracking a check, unless its id now belongs to a newer check."""
+        """Stop tracking a check, unless a newer check has the same service id."""
         if self._of(checked) is not None:
             del self._known[checked.service_id]
 
@@ -70,8 +70,9 @@ class LenientChecks:
         # heartbeats, which we do not track.
         if known is None or not known.has_passed or len(slot.ids) > 1:
             return False
-        # Wait for the configured number of failures. With a short TTL, the other
-        # replicas are asked for their opinion before that number is reached.
+        # Wait for the configured number of failures. The number may not be reached yet,
+        # because with a short TTL the other replicas are asked for their opinion
+        # earlier.
         if checked.judgement.failures < checked.plan.failures:
             return False
         is_watched = self._clock.now_s() - known.since_s >= checked.plan.lease_s

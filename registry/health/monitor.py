@@ -96,18 +96,18 @@ CHECKS_INCONCLUSIVE = "checks_inconclusive"
 # timestamp, and so differ every time.
 BODY_EACH_S = 60.0
 # While over half of the probe limit is in use, an unhealthy check is retried less
-# often. It then waits for its normal interval, or for this long if that is shorter.
+# often. The check then waits for its normal interval, but at most for this long.
 CROWDED_RETRY_S = 30.0
-# How often the leader counts its probes in flight. It then also looks for checks that
-# are overdue by more than this same time.
+# How often the leader counts its probes in flight. Each time, it also looks for checks
+# that are overdue by more than LOOK_EACH_S.
 LOOK_EACH_S = 1.0
 # The number of probes in flight is sampled once a second. The lowest of the last
 # USAGE_SAMPLES counts is reported as the usage of the probe limit, to hide short
 # bursts.
 USAGE_SAMPLES = 15
-# When a log entry changes instances, those without checks are normally filtered out at
-# once. If the entry changes more instances than this, all are queued and examined
-# later, so as not to block the event loop.
+# When a log entry changes instances, the instances without checks are normally filtered
+# out at once. But if the entry changes more instances than this, all of them are queued
+# and examined later, so that the event loop is not blocked.
 MAX_FILTERED = 1_000
 # After losing leadership, free the checks of this many instances per iteration of the
 # event loop.
@@ -185,7 +185,7 @@ class HealthMonitor(Listener):
             self._leadership.orders.limit(self.fitting_probes)
 
     def counters(self) -> dict[str, float]:
-        """Return the values of metrics; zeros while this replica does not lead."""
+        """Return the value of each metric; zeros unless this replica leads."""
         if self._leadership is None:
             return {
                 "registry_partly_reachable": 0.0,
@@ -269,8 +269,9 @@ class Leadership:
         # finds them passing.
         self.partly: dict[RunningCheck, PartlyReachable] = {}
         # ``unseen`` has the checks whose last two or more probes were inconclusive
-        # through the registry's own fault, so that their status may be wrong. After
-        # only one such probe, a check is in ``_missed`` but not yet in ``unseen``.
+        # through the registry's own fault. The status of these checks may be wrong.
+        # After only one such probe, a check is in ``_missed`` but not yet in
+        # ``unseen``.
         self.unseen: set[RunningCheck] = set()
         self._missed: set[RunningCheck] = set()
         self.lenient = LenientChecks(self._clock)
@@ -305,9 +306,9 @@ class Leadership:
     def postpones(self, lease: Lease) -> bool:
         """True if a due lease must not end yet, as its checks may still renew it.
 
-        That is the case if a check has not run under this leader yet, or if its renewal
-        is not in the log yet. Checks that have not run are probed now, so the wait is
-        short.
+        That is the case if a check has not run under this leader yet, or if a check has
+        requested a renewal that is not in the log yet. Checks that have not run are
+        probed now, so the wait is short.
         """
         if lease.expired or not lease.registration.is_probed:
             return False
@@ -390,16 +391,16 @@ class Leadership:
                 async for checked in self._lane.paced(waiting):
                     self._renewals.waits(checked)
             finally:
-                # Otherwise a traceback would keep these checks in memory: see
+                # Empty the list, or a traceback would keep these checks in memory: see
                 # ``close``.
                 waiting.clear()
 
     async def _enter_all(self) -> None:
         """Spread the first probes over one interval, oldest lease renewal first.
 
-        The order matters if each leader lasts less than an interval. In a random order,
-        some instances could then miss their check under every leader until their leases
-        end.
+        The order matters if leaders change more often than once per interval. With a
+        random order, every leader could then miss the same instances, until their
+        leases end.
 
         While checks are late, each iteration of the event loop schedules as many checks
         as the scheduler may start. Otherwise the checks that are already scheduled
@@ -425,7 +426,7 @@ class Leadership:
             await (asyncio.sleep(0) if is_late else self._lane.pause())
 
     def _enter_known(self, key: InstanceKey, share: float, begun_s: float) -> None:
-        """Schedule the checks of an instance registered under a former leader."""
+        """Schedule the checks of an instance that existed before this leadership."""
         slot = self._catalog.instances.slot(key)
         if slot is None or key in self._checks:
             return
@@ -627,7 +628,7 @@ class Leadership:
         return delay_s * (1 - JITTER * share)
 
     def _retry_s(self, checked: RunningCheck, delay_s: float) -> float:
-        """Return the retry delay of an unlisted instance, longer under load.
+        """Return the retry delay of an unlisted instance. Load lengthens it.
 
         Quick retries of unlisted instances must leave capacity for the listed ones. A
         probe of a closed port ends at once, and so uses no capacity.
@@ -676,7 +677,7 @@ class Leadership:
             self._statuses.put(checked, status, cause)
 
     def _stored(self, checked: RunningCheck, slot: Slot) -> CheckStatus:
-        """Read the check's status from the catalog, since our own copy can lag."""
+        """Read the check's status from the catalog, as our own state can lag."""
         own = self._catalog.instances.newest_lease(slot).registration
         failing = failing_of(self._catalog, own)
         return stored_status(checked.plan.check_id, slot, failing)
@@ -701,7 +702,7 @@ class Leadership:
 
     def _may_ask(self, checked: RunningCheck) -> bool:
         if checked.judgement.status is Status.UNHEALTHY and not self.opinions.has_room:
-            # The capacity for second opinions is kept for listed instances.
+            # Keep the remaining capacity for second opinions about listed instances.
             return False
         return not self._statuses.is_pending(checked)
 

@@ -106,7 +106,7 @@ def is_in(address: str, networks: Iterable[Network]) -> bool:
 
 
 def parse_network(text: str) -> Network:
-    """Parse a network, or a single address as a network that contains only it.
+    """Parse a network. A single address counts as a network of one address.
 
     It raises ValueError with a message that quotes the text.
     """

@@ -26,8 +26,8 @@ from registry.replication.supervise import supervise
 from registry.state.catalog.commands import InstanceKey
 from registry.state.catalog.machine import Listener
 
-# The settings of a port probe. The timeout allows for one lost packet. It also limits
-# how many hanging ports can be probed per minute: about 2,000.
+# The settings of a port probe. The timeout allows for one lost packet. The timeout also
+# limits how many hanging ports can be probed per minute: about 2,000.
 INTERVAL_S, TIMEOUT_S, FAILURES = 10.0, 2.0, 2
 # The pause between the probes of a port that has never answered doubles from
 # FIRST_PAUSE_S to LONGEST_PAUSE_S.
@@ -38,7 +38,7 @@ Address = tuple[str, int]
 
 
 def needs_port_probe(registration: Registration) -> bool:
-    """True if an instance has no check, and a sync on its machine registered it.
+    """True if an instance has no check, and comes from a sync on the same machine.
 
     Only that sync would report the instance's death, but the sync may die together with
     the instance.
@@ -49,7 +49,7 @@ def needs_port_probe(registration: Registration) -> bool:
 
 
 def port_plan(host: str, port: int) -> Plan:
-    """Return the TCP probe for an instance for which ``needs_port_probe`` is true."""
+    """Return the TCP probe of a port; see ``needs_port_probe`` for its use."""
     return Plan(
         kind="tcp",
         host=host,

@@ -27,8 +27,8 @@ from registry.state.catalog.instances.named_checks import awaits_probe
 from registry.state.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.state.catalog.records import Lease, Slot, is_machine
 
-# The stored results, by check id, of an instance's probed checks that are failing or
-# have not passed yet.
+# Maps a check id to the check's stored result. It has only those probed checks of an
+# instance that are failing, or have not passed yet.
 Failing = Mapping[str, CheckResult]
 
 
@@ -66,20 +66,20 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
     renew_after_s: float = 0.0
     # True if a probe has passed since the last renewal in the log.
     has_passed_since: bool = False
-    # If the registry itself delays this check's probe, it renews the lease without a
-    # probe. This is the earliest time for the next such renewal.
+    # If the registry is late in probing this check, the registry renews the lease
+    # without a probe. This is the earliest time for the next such renewal.
     extend_after_s: float = 0.0
     # True while a renewal of the lease is on its way into the log.
     is_renewing: bool = False
     # True once this leader's first probe has ended, along with any second opinion that
     # it led to. A failed renewal sets this back to False.
     has_run: bool = False
-    # If a worker repeats this check by itself, the number of that delegation (see
-    # `standing_orders`); else 0.
+    # If a worker repeats this check by itself, the number of the worker's standing
+    # order (see `standing_orders`). Otherwise 0.
     order: int = 0
 
     def service(self) -> str:
-        """Return the name under which the check is shown."""
+        """Return the check's service name, or "machine" for a machine's check."""
         return "machine" if is_machine(self.key) else self.key[0]
 
     def holder(self) -> str:
@@ -108,8 +108,9 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
         output = result.cause[:MAX_OUTPUT_LENGTH]
         if status is Status.HEALTHY:
             state = CheckState.WARNING if result.is_warning else CheckState.PASSING
-            # If the probe failed here, the status comes from other replicas whose
-            # probes passed. Our failure is then not stored as the output.
+            # If the probe failed on this replica, the healthy status comes from other
+            # replicas whose probes passed. Our own failure is then not stored as the
+            # check's output.
             return CheckFinding(check_id, state, output if result.passed else "")
         if result.passed:
             return None
@@ -122,8 +123,9 @@ def stored_status(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
     if not check_id or slot.status is Status.HEALTHY:
         return CheckStatus(slot.status, slot.cause)
     stored = _stored(check_id, slot, failing)
-    # An instance's cause names the failing check only if the instance has several
-    # checks. So when only this check fails, use the instance's cause unchanged.
+    # The instance's cause includes the name of the failing check only if the instance
+    # has several checks. So if no other check fails, return the instance's cause, whose
+    # wording already fits.
     is_only = stored.status is slot.status and len(failing) == 1
     return CheckStatus(slot.status, slot.cause) if is_only else stored
 

@@ -38,13 +38,14 @@ TICKS_PER_S = 200
 # Checks run in groups, at ticks that are multiples of one of these numbers. Each number
 # divides the previous number, and also TICKS_PER_S.
 GROUP_TICKS = (20, 10, 2)
-# To join a group, a check may run early: by this many ticks for each second that is
-# left until it is due.
+# A check may run early in order to join a group. For each second that is left until the
+# check is due, it may run this many ticks early.
 SPARE_TICKS_PER_S = TICKS_PER_S / 90
-# Once a group has this many checks, no more checks are moved to it from other ticks.
+# A *group* is the checks that run at the same tick. Once a group has this many checks,
+# no more checks are moved to it from other ticks.
 MAX_GROUP = 64
-# The default limit on concurrent probes. 10,000 targets that hang for 2 s of every 10 s
-# need 2,000.
+# The default limit on concurrent probes. For comparison, 10,000 targets that hang for 2
+# s of every 10 s need 2,000 concurrent probes.
 MAX_AT_ONCE = 3_072
 # This many concurrent probes are always allowed. The limit is higher only if the
 # replica has spare memory.
@@ -52,12 +53,13 @@ BASE_AT_ONCE = 1_024
 # TURN_WORK is the budget for starting probes in one iteration of the event loop. A
 # probe in a worker process costs 1, and a probe on this loop costs LOCAL_WORK. A local
 # probe costs more because it does its work in later iterations, where the pacer cannot
-# measure it.
+# measure that work.
 TURN_WORK, LOCAL_WORK = 32, 16
 # A busy event loop makes few iterations. So once checks are HURRY_AFTER_S late, the
 # budget per iteration is raised to HURRIED_TURN_WORK.
 HURRY_AFTER_S, HURRIED_TURN_WORK = 0.02, 256
-# Empty buckets are removed once the number of buckets exceeds this plus two per check.
+# Empty buckets are removed once there are more than SPARE_BUCKETS + 2 * (number of
+# checks) buckets.
 SPARE_BUCKETS = 1_000
 
 
@@ -72,9 +74,10 @@ class Owner[OwnKey: Hashable](Protocol):
 
 
 class Scheduler[Key: Hashable]:
-    """Probes each entered check once, when it is due.
+    """Probes a check once for each call of ``enter``, when the check is due.
 
-    Invariant: a key is in one bucket, in one lane, in flight, or not here at all.
+    Invariant: a check is in at most one of these: a time bucket, a queue of due checks
+    (a "lane"), or the probes in flight.
     """
 
     def __init__(
@@ -94,10 +97,10 @@ class Scheduler[Key: Hashable]:
         self._owner = owner
         self._prober = prober
         self._clock = clock
-        # Maps a tick to the checks that are due then, and each check to whether it is
-        # likely to hang ("ailing").
+        # Maps each tick to a bucket of the checks that are due then. A bucket maps each
+        # check to True if the check is likely to hang ("ailing").
         self._buckets: dict[int, dict[Key, bool]] = {}
-        # A heap of the ticks that have a bucket, each once.
+        # A heap of the ticks that have a bucket, without duplicates.
         self._ticks: list[int] = []
         self._tick_of: dict[Key, int] = {}
         # ``places`` limits all probes in flight, including cancelled probes that have
@@ -191,7 +194,7 @@ class Scheduler[Key: Hashable]:
         return [key for lane in self._lanes for key in lane.older_than(time_s)]
 
     def counters(self) -> dict[str, float]:
-        """Return the values of metrics."""
+        """Return the current value of each metric, by its name."""
         in_lanes = sum(len(lane) for lane in self._lanes)
         return {
             "registry_health_checks_scheduled": float(
@@ -240,7 +243,7 @@ class Scheduler[Key: Hashable]:
                 handle.cancel()
 
     def _collect_due(self) -> bool:
-        """Move due checks to their queues. Return False if more of them are left."""
+        """Move due checks to their queues. Return False if some are not moved yet."""
         now_tick = _tick(self._clock.now_s())
         budget = HURRIED_TURN_WORK
         while self._ticks and self._ticks[0] <= now_tick:
@@ -306,7 +309,7 @@ class Scheduler[Key: Hashable]:
             self.fail(defect)
 
     def _group_tick(self, due_s: float) -> int:
-        """Return the tick at which to run a check, joining a nearby group if any."""
+        """Return the tick at which to run a check: a nearby group's, if possible."""
         tick = _tick(due_s)
         spare_ticks = (due_s - self._clock.now_s()) * SPARE_TICKS_PER_S
         for distance in GROUP_TICKS:

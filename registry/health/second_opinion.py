@@ -70,8 +70,8 @@ ANSWER_S = 2.0
 SIMILAR_TIMEOUT_S = 10.0
 
 # A follower queues this many questions for each probe that it can run at once. Beyond
-# that, it drops the oldest questions of the services with the longest queue, as those
-# would be answered too late.
+# that, it drops the oldest questions from the longest queue, because those questions
+# would be answered too late. Each group of services has its own queue.
 WAITING_PER_OPEN = 4
 # A follower skips a question that has been queued for longer than this, as the answer
 # would come too late.
@@ -114,7 +114,7 @@ class Question:
 
 @dataclass(slots=True, eq=False)
 class Round:
-    """The checks in one Suspect command that still await their verdict."""
+    """The checks of one Suspect command that have no verdict yet."""
 
     others: frozenset[str]
     questions: list[Question]
@@ -169,7 +169,7 @@ class SecondOpinion:
 
     @property
     def room(self) -> int:
-        """How many more questions could be opened without queueing."""
+        """How many more questions the leader could ask without queueing them."""
         return max(0, self._max_open() - len(self._open) - len(self._waiting))
 
     def _max_open(self) -> int:
@@ -195,7 +195,10 @@ class SecondOpinion:
         return self._waiting.older_than(time_s)
 
     def withdraw(self, checked: RunningCheck) -> None:
-        """Drop the question about a check that passed, is gone or registered again."""
+        """Drop the question about a check that needs no second opinion any more.
+
+        The check has passed or is gone, or its instance has registered again.
+        """
         self._waiting.discard(checked)
         if self._open.pop(checked, None) is not None:
             self._places.give_back(checked)
@@ -235,7 +238,7 @@ class SecondOpinion:
         asked.answered.set()
 
     async def run(self) -> None:
-        """Ask until cancelled."""
+        """Send the queued questions to the other replicas, until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
                 await wait_for_event(
@@ -427,7 +430,7 @@ class OpinionGiver(Listener):
             self._wake.set()
 
     async def run(self) -> None:
-        """Answer until cancelled."""
+        """Answer the leader's questions until cancelled."""
         await supervise(self._answer, name="opinions", observer=self._context.observer)
 
     async def _answer(self) -> None:
@@ -457,8 +460,8 @@ class OpinionGiver(Listener):
     async def _probe(self, asked: _Asked) -> None:
         await self._lane.pause()
         probes = self._probes(asked)
-        # Await a single probe directly in this task, so that the pacer measures its CPU
-        # time.
+        # Await a single probe directly in this task, so that the pacer measures the
+        # probe's CPU time.
         if len(probes) == 1:
             results = [await probes[0]]
         else:

@@ -56,7 +56,7 @@ log = structlog.get_logger()
 
 
 class SilentSyncs(Listener):
-    """Probes the instances of syncs that have stopped reporting, on the leader."""
+    """On the leader, probes the instances whose sync has stopped reporting."""
 
     def __init__(
         self,
@@ -96,14 +96,14 @@ class SilentSyncs(Listener):
     def held(self) -> int | None:
         """The number of instances that stay listed only because many failed at once.
 
-        Instances are not counted if their service is allowed to be empty. None if no
-        instances are being held back.
+        Instances are not counted if their service is allowed to be empty. None unless
+        such a mass failure is keeping instances listed.
         """
         leadership = self._leadership
         return leadership.needed if leadership and leadership.is_holding else None
 
     async def run(self) -> None:
-        """Probe until cancelled."""
+        """Probe the instances of silent syncs, until cancelled."""
         await supervise(self._lead, name="silent syncs", observer=self.context.observer)
 
     async def _lead(self) -> None:
@@ -292,7 +292,7 @@ class _Leadership:
             self._unsure[checked] = None
 
     def undecided(self, checked: RunningCheck) -> None:
-        """Do nothing: the next failed probe asks again."""
+        """Do nothing: after the next failed probe, we ask the other replicas again."""
 
     def _list_again(self, checked: RunningCheck) -> None:
         if (slot := self._catalog.instances.slot(checked.key)) and _is_unlisted(slot):
@@ -301,7 +301,7 @@ class _Leadership:
     async def _unlist_dead(self) -> None:
         """Unlist the dead instances, unless too many have failed at once.
 
-        Instances that are spared now are found dead again by later probes.
+        If the instances stay listed for that reason, later probes find them dead again.
         """
         is_due = self._held_since_s is not None and self._clock.now_s() >= self._judge_s
         if self._dead or is_due:

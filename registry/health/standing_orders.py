@@ -60,8 +60,8 @@ class StandingOrder(msgspec.Struct, frozen=True, gc=False, array_like=True):
     holder: str
     due_s: float
     period_s: float
-    # ``cause`` and ``is_warning`` are the result that the leader last saw. After a
-    # different result, the worker hands the check back.
+    # ``cause`` and ``is_warning`` describe the last result that the leader saw. If a
+    # probe has a different result, the worker hands the check back.
     cause: str
     is_warning: bool
 
@@ -73,8 +73,8 @@ class Workers(Prober, Protocol):
     """
 
     standing: StandingOrders | None
-    # The workers start no probe for a standing order as long as they are running this
-    # many probes in total.
+    # While the workers together run at least this many probes, they start no probe for
+    # a standing order.
     room: int
 
     @property
@@ -83,7 +83,7 @@ class Workers(Prober, Protocol):
 
     @property
     def repeating(self) -> int:
-        """The number of probes in flight that workers began on their own schedule."""
+        """How many probes are in flight that the workers started by themselves."""
 
     def stand(self, order: StandingOrder) -> None:
         """Give a standing order to the worker that handles its target's address."""
@@ -187,7 +187,7 @@ class StandingOrders:
         self._workers.stand(order)
 
     def recall(self, checked: RunningCheck, by_s: float = inf) -> None:
-        """Take a check back from its worker, if any, and probe it by ``by_s``."""
+        """Take a check back if a worker has it, and probe it by ``by_s``."""
         given = self._given.get(checked.order)
         if given is not None and self._workers is not None:
             given.by_s = min(given.by_s, by_s)
@@ -225,13 +225,13 @@ class StandingOrders:
             self._scheduler.fail(defect)
 
     def all_ended(self) -> None:
-        """Note that the workers have stopped repeating all checks."""
+        """Note that the workers no longer repeat any check."""
         self._ended = list(self._given)
         self._ended_s = min(self._ended_s, self._clock.now_s())
         self._has_ended.set()
 
     async def run(self) -> None:
-        """Move checks that workers have dropped to the scheduler, until cancelled."""
+        """Reschedule the checks that the workers have dropped, until cancelled."""
         while True:
             await self._has_ended.wait()
             self.share_room()

@@ -50,9 +50,8 @@ SOON_S = 1.0
 # A new registration is probed every SOON_S for at most this long.
 WARM_S = 60.0
 INCONCLUSIVE_RETRY_S = 10.0
-# The usual time that a second opinion takes, in addition to the probes' timeout. When
-# the length of a lease is calculated, ``check_plan.OPINIONS_S`` is allowed for this
-# step.
+# The usual time that a second opinion takes, in addition to the probes' timeout. The
+# calculation of a lease's length uses ``check_plan.OPINIONS_S`` instead of this value.
 ANSWERED_S = 2.0
 # How often the other replicas are asked about an unhealthy instance. The instance may
 # have recovered, with only the leader unable to reach it.
@@ -117,9 +116,9 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
 
     _plan: Plan
     status: Status
-    # If the check existed before this leader took over, the time of that takeover. Such
-    # a check is probed at its normal interval from the start. Infinity for newer
-    # checks.
+    # If the check existed before this leader took over, this is the time of that
+    # takeover, and the check is probed at its normal interval from the start. For newer
+    # checks, this is infinity.
     begun_s: float = math.inf
     is_expired: bool = False
     # Until this time, failed probes do not make a starting instance unhealthy.
@@ -131,8 +130,8 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
     # When the last probe ended.
     _seen_s: float | None = None
     # When the instance was last known to be alive, because a probe passed here or on
-    # the other replicas. Initially this is the time of the former leader's last
-    # renewal.
+    # the other replicas. Initially this is the time at which the former leader last
+    # renewed the lease.
     _life_s: float = 0.0
     _changes_s: tuple[float, ...] = ()
     _passing_since_s: float | None = None
@@ -145,8 +144,8 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
     def __post_init__(self) -> None:
         plan = self._plan
         self._ask_after = plan.failures
-        # Guess when the former leader last renewed the lease. That is usually no
-        # earlier than this.
+        # Guess when the former leader last renewed the lease. The real time is usually
+        # no earlier than this guess.
         self._life_s = self.begun_s - max(plan.lease_s / 3, plan.interval_s)
         self._backoff = math.ceil(math.log2(plan.interval_s / self.soon_s))
 
@@ -159,7 +158,10 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         now_s: float,
         former: Judgement | None = None,
     ) -> Judgement:
-        """Start judging a new registration; it inherits only the flapping history."""
+        """Start judging a new registration.
+
+        From the ``former`` judgement, it inherits only the history of flapping.
+        """
         judgement = cls(plan, status)
         judgement._warm_until_s = now_s + min(plan.interval_s, WARM_S)
         judgement._backoff = 0
@@ -174,7 +176,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         return judgement
 
     def follow(self, status: Status, *, is_expired: bool, now_s: float) -> bool:
-        """Adopt the catalog's status; return True if it has changed to unhealthy."""
+        """Adopt the catalog's status. True if that is a change to unhealthy."""
         self.is_expired = is_expired
         if status is self.status:
             return False
@@ -241,7 +243,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
 
     @property
     def must_wait(self) -> bool:
-        """True if a strict check's results do not call for a new status yet.
+        """True if a strict check needs more results before its status may change.
 
         A strict check has an exact interval and thresholds: see ``Plan.is_strict``.
         """

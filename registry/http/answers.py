@@ -45,7 +45,7 @@ class Source(msgspec.Struct, frozen=True, gc=False):
     with the time alone must come from ``body_at`` or ``contact``.
     """
 
-    # Reads with equal keys have the same response.
+    # Reads for which this value is equal have the same response.
     key: Hashable
     # Returns a value that changes whenever the response does. It returns None if the
     # response cannot be reused at all.
@@ -59,9 +59,9 @@ class Source(msgspec.Struct, frozen=True, gc=False):
     # headers must be adjacent in the response, and the same for all sources that share
     # this function.
     contact: Callable[[], Headers] | None = None
-    # Returns the read barrier that a repeated read must pass before its version is
-    # checked. If the handler then has to run anyway, it finds the barrier's future in
-    # ``request[AWAITED]``.
+    # Returns the read barrier that a repeated read must pass before ``version`` is
+    # checked. If the handler then has to run anyway, the handler finds the barrier's
+    # future in ``request[AWAITED]``.
     barrier: Barrier | None = None
 
 
@@ -82,7 +82,7 @@ class Reply(msgspec.Struct, gc=False):
         return Reply(response.status, tuple(response.headers.items()), pieces)
 
     def response(self) -> web.Response:
-        """Convert it for aiohttp."""
+        """Convert this reply to an aiohttp response."""
         body = self.body if isinstance(self.body, bytes) else PiecesPayload(self.body)
         return web.Response(status=self.status, headers=self.headers, body=body or None)
 
@@ -96,8 +96,8 @@ class Stream(msgspec.Struct, frozen=True):
 
     headers: Headers
     pieces: AsyncGenerator[bytes]
-    # A context manager that is active while the stream is sent. It receives a function
-    # that aborts the stream.
+    # Returns a context manager that is active while the stream is sent. Its argument is
+    # a function that aborts the stream.
     holding: Callable[[Callable[[], None]], AbstractContextManager[object]] = (
         nullcontext
     )
@@ -130,7 +130,7 @@ class Stream(msgspec.Struct, frozen=True):
             raise ConnectionError(error.detail) from error
 
     def response(self) -> web.Response:
-        """Convert it for aiohttp."""
+        """Convert this stream to an aiohttp response."""
         body = _StreamPayload(self)
         return web.Response(status=self.status, headers=self.headers, body=body)
 
@@ -153,10 +153,10 @@ class Held(msgspec.Struct, frozen=True):
     After the timeout, the request has ``HAS_WAITED`` and the handler must respond.
     """
 
-    # Requests with equal keys wait for the same change.
+    # Requests for which this value is equal wait for the same change.
     key: Hashable
-    # Returns a future that completes at the change. It is cancelled when no request
-    # waits for it any more.
+    # Returns a future that completes when the awaited change happens. The future is
+    # cancelled when no request waits for it any more.
     change: Callable[[], asyncio.Future[None]]
     wait_s: float
     # True if the clients race each other after the change, and only one can win.
@@ -200,7 +200,7 @@ def json_response(body: bytes, headers: dict[str, str] | None = None) -> web.Res
 def struct_response(
     answer: msgspec.Struct, headers: dict[str, str] | None = None
 ) -> web.Response:
-    """Return a 200 with a wire type as its body."""
+    """Return a 200 whose JSON body is a struct from ``registry.wire``."""
     # Use orjson, as the instance lists do. msgspec formats large floats in metadata
     # differently.
     return json_response(orjson.dumps(msgspec.to_builtins(answer)), headers)
@@ -219,7 +219,7 @@ def pieces_response(pieces: Sequence[bytes], headers: dict[str, str]) -> web.Res
 
 
 class PiecesPayload(Payload):
-    """A large JSON body that is sent in pieces, which many responses can share."""
+    """A large JSON body that is sent in pieces. Responses can share the pieces."""
 
     def __init__(self, pieces: Sequence[bytes]) -> None:
         super().__init__(pieces, content_type="application/json")
@@ -234,11 +234,11 @@ class PiecesPayload(Payload):
         return b"".join(self.pieces).decode(encoding, errors)
 
     async def write(self, writer: AbstractStreamWriter) -> None:
-        """Write all pieces without copying them, and drain only after the last.
+        """Write all pieces without copying them, and then wait for the buffer.
 
         The connection detects a stuck client by checking whether the number of unsent
-        bytes falls. Draining after each piece would make that number rise and fall, and
-        mislead the check.
+        bytes falls. Waiting for the write buffer to empty after each piece would make
+        that number rise and fall, and mislead the check.
         """
         stream = cast(StreamWriter, writer)
         *pieces, last = self.pieces

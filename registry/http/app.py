@@ -27,14 +27,14 @@ from registry.support.names.member_list import MEMBERS_HEADER
 
 RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
-# Consul's clients expect status 500 for some of their own mistakes. This key holds the
-# status that the metrics count instead, so that a 5xx in the metrics always means that
-# the registry has failed.
+# Consul's clients expect status 500 for some of their own mistakes. This request value
+# holds the status that the metrics count instead, so that a 5xx in the metrics always
+# means that the registry has failed.
 COUNTED_STATUS = web.RequestKey("counted_status", int)
 
 
 def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Application:
-    """Return the application that answers the routes of these protocols."""
+    """Return the aiohttp application that serves the routes in ``mounts``."""
 
     def of_owner(choose: Callable[[Mount], Middleware]) -> Middleware:
         @web.middleware
@@ -103,7 +103,7 @@ async def _answer(route: Route, request: web.Request) -> Any:
 def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
     """Return the middleware that queues requests, handles errors and counts responses.
 
-    Nothing outside of it handles errors, hence the broad ``except``.
+    No code outside this middleware handles errors, hence the broad ``except``.
     """
     counters, member_list = context.metrics, MemberList(context)
 
@@ -163,7 +163,7 @@ def refused(
 def completed(
     context: ServerContext, request: Request, answer: web.StreamResponse | Reply
 ) -> web.StreamResponse:
-    """Add this replica's name and the request's warnings, and log the warnings."""
+    """Add this replica's name and any warnings to a response; log the warnings."""
     response = answer.response() if isinstance(answer, Reply) else answer
     response.headers[NODE_HEADER] = context.node_id
     if texts := warnings_of(request):
@@ -181,10 +181,11 @@ def _waits_for_changes(request: web.Request, response: web.StreamResponse) -> bo
 def refusing_as_problems(
     handle: RequestHandling, middleware: Middleware, mounts: Mounts
 ) -> RequestHandling:
-    """Send errors that aiohttp raises before any middleware through our middleware.
+    """Pass aiohttp's early errors through our middleware.
 
-    aiohttp raises such an error for an unknown ``Expect`` header. This wrapper also
-    calls ``before_routing`` of the mount that owns the request.
+    aiohttp raises some errors before any middleware runs, such as the error for an
+    unknown ``Expect`` header. This wrapper also calls ``before_routing`` of the mount
+    that owns the request.
     """
 
     async def run(request: web.BaseRequest) -> web.StreamResponse:

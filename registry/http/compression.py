@@ -1,4 +1,4 @@
-"""Compresses large responses with gzip, once for all clients that share them.
+"""Compresses large responses with gzip, only once for all their clients.
 
 The compressed body is stored with the plain body, and has the same owner, readers and
 lifetime. So there is no separate cache that could grow, or mix up permissions.
@@ -13,7 +13,8 @@ from functools import lru_cache
 from registry.http.answers import Headers, Reply, body_of
 from registry.http.request import Request
 
-# A smaller body fits into one TLS record, and compressing it would only cost time.
+# Bodies below this size are not compressed. They fit into one TLS record, so
+# compressing them would only cost time.
 LARGE_BYTES = 16 * 1024
 # Smaller bodies are compressed on the loop, which is quicker than waking a thread.
 THREAD_FROM_BYTES = 32 * 1024
@@ -51,7 +52,7 @@ def _gzip(pieces: Sequence[bytes]) -> list[bytes]:
 
 
 class SharedBody:
-    """One version of a body. It is compressed when the first client accepts gzip."""
+    """One version of a body, compressed once the first client asks for gzip."""
 
     __slots__ = ("_packed", "_packing", "is_large", "pieces")
 

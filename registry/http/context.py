@@ -29,10 +29,11 @@ from registry.replication.context import ReplicaContext
 from registry.routing.callers.lookups import Lookups
 from registry.telemetry.metrics import Metrics
 
-# A read of keys gets this shorter deadline if the leader has already been silent for
-# longer than the normal request deadline. `consul lock` kills its child process only
-# after four failed reads. If each read took the normal deadline, its session could
-# expire before that. With no wait at all, Patroni would retry in a tight loop.
+# A read of the key-value store gets this shorter deadline if the leader has already
+# been silent for longer than the normal request deadline. `consul lock` kills its child
+# process only after four failed reads. If each read took the normal deadline, the
+# session of `consul lock` could expire before the fourth failure. With no wait at all,
+# Patroni would retry in a tight loop.
 PARTITIONED_WAIT_S = 1.0
 
 
@@ -51,8 +52,8 @@ class ServerContext(ReplicaContext):
     gate: Gate
     refusals: Refusals
     body_within_s: float = 10.0
-    # How long the fast path waits for a body. Many clients send it separately from the
-    # headers.
+    # How long the fast path waits for a request's body. Many clients send the body
+    # separately from the headers.
     body_follows_s: float = 0.1
     # The idle timeout of a connection. It is longer than that of proxies (usually 60
     # s), so that the proxy is the side that closes.
@@ -96,7 +97,7 @@ class ServerContext(ReplicaContext):
 
     @cached_property
     def large_bodies(self) -> LargeBodies:
-        """Tracks the large request bodies that are being read, or wait for the log."""
+        """Tracks large request bodies while they are read or await their commit."""
         return LargeBodies()
 
     @cached_property
@@ -147,7 +148,10 @@ class ServerContext(ReplicaContext):
         return self.clock.now_s() + wait_s
 
     async def reach(self, wanted: Consistency = PLAIN) -> Provenance:
-        """Wait until this replica may answer a read (I10); see ``Discovery.reach``."""
+        """Wait until this replica may answer a read; see ``Discovery.reach``.
+
+        That is invariant I10 in docs/internals/architecture.md.
+        """
         return await self.discovery.reach(wanted, deadline_s=self.deadline_s())
 
     async def read_body(self, request: Request) -> bytes:
@@ -173,7 +177,7 @@ class ServerContext(ReplicaContext):
     async def read_large_body(
         self, request: Request, max_bytes: int, too_large: str
     ) -> bytes:
-        """Read a body with a limit of its own; ``too_large`` is the error's detail."""
+        """Read a body of up to ``max_bytes``. ``too_large`` is the error's text."""
         if not isinstance(request, PlainRequest):
             request = request.clone(client_max_size=max_bytes)
         try:
@@ -184,9 +188,9 @@ class ServerContext(ReplicaContext):
     async def read_values(
         self, request: Request, max_bytes: int, too_large: str
     ) -> bytes:
-        """Like ``read_large_body``, for a body that may wait long for the log.
+        """Like ``read_large_body``, for a body whose write may take long to commit.
 
-        Also raises Overloaded, if too many such bodies are held.
+        Also raises Overloaded if too many such bodies are in memory.
         """
         if isinstance(request, PlainRequest):
             return await self.read_body(request)

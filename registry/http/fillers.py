@@ -1,4 +1,4 @@
-"""Reports how much of a limit is used, and what its heaviest user is using it for."""
+"""Reports the usage of a limit, and what the heaviest user uses its part for."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -10,8 +10,9 @@ from registry.wire.limits import FillerKind, LimitUse
 
 SAMPLE_SIZE = 200
 
-# What one counted item, such as a connection, is used for. An example is the service
-# that it watches. If the use is unknown, this holds the client's address instead.
+# What one counted item, such as a connection, is used for. For example, this can be the
+# service that the connection watches. If the use is unknown, this holds the client's
+# address instead.
 Filler = tuple[FillerKind, str]
 
 

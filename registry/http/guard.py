@@ -48,7 +48,7 @@ TOKEN_HEADER = "X-Registry-Token"
 
 
 class Guard:
-    """The guard of one replica."""
+    """Authorizes the requests at one replica, and writes the audit log."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
@@ -89,8 +89,8 @@ class Guard:
                 is_logged = False
             elif grant is not None:
                 client = grant.name
-                # A woken query already counted towards the rate limit before it began
-                # to wait.
+                # A blocking query that was woken is not counted again: it counted
+                # towards the rate limit before it began to wait.
                 if WAS_HELD not in request:
                     self._check_rate(grant)
             again = partial(self._judge_again, rule, why, caller, token)
@@ -174,14 +174,14 @@ class Guard:
                     f"the client {former.name!r} has lost its {permission}"
                 )
         elif page_refusal:
-            # Keys are not enabled yet, so respond as version 0.3.0 did.
+            # The key-value store is not enabled yet, so respond as version 0.3.0 did.
             if not self._context.catalog.rules.keys:
                 return STRANGER
             raise SentByPage(page_refusal)
         return grant
 
     def _check_rate(self, grant: Grant) -> None:
-        """Raise TooManyRequests if the client has sent too many."""
+        """Raise TooManyRequests if the client has exceeded its rate limit."""
         rate_limit = grant.rate_limit
         if rate_limit is not None and (
             wait_s := rate_limit.wait_s(self._context.clock.now_s())
@@ -200,8 +200,9 @@ class Guard:
         if rule.is_by_id:
             service_id = request.match_info["service_id"]
             if self._context.short_ids.may_be_short(service_id):
-                # Here ``is_local`` means that the request is about a drain, as no other
-                # by-id rule sets it. A drain applies to an address.
+                # Of the rules with ``is_by_id``, only those for drains set
+                # ``is_local``. A drain applies to an address, so resolve the id by
+                # address.
                 service_id = await _meant(
                     self._context,
                     request,
@@ -292,7 +293,8 @@ def _is_login_probe(request: Request, error: RegistryError) -> bool:
 def _is_by_browser(request: Request) -> bool:
     if request.method in pages.READS:
         return pages.may_be_browser(request.headers)
-    # Even a headless browser sends Origin with a write.
+    # A write needs no special test for headless browsers, because even they send Origin
+    # with a write.
     return pages.is_by_browser(request.headers)
 
 
@@ -326,7 +328,10 @@ def _is_known_by_token(request: Request, gate: Gate) -> bool:
 
 
 def permit(request: Request, permission: Permission, *services: str) -> None:
-    """Raise NotPermitted unless the client may do this for the services in the body."""
+    """Raise NotPermitted unless the client has ``permission`` for ``services``.
+
+    Handlers call this for the services that are named in the request's body.
+    """
     if JUDGED in request:
         demand(request[JUDGED].grant, permission, *services)
 
@@ -340,7 +345,7 @@ def permit_found(request: Request, permission: Permission, *services: str) -> No
 
 
 def may(request: Request, permission: Permission, service: str) -> bool:
-    """True if the client has this permission, for handlers that adapt a response."""
+    """True if the client has this permission. Use it to tailor a response."""
     grant = judged_grant(request)
     return grant is None or grant.allows(permission, service)
 
@@ -377,7 +382,7 @@ def user_of(request: Request) -> str:
 
 
 def judged_service(request: Request) -> str:
-    """Return the service for which a request with an id was permitted, or "".
+    """Return the service of the path's id at the time of authorization, or "".
 
     Use this instead of looking up the id again: the id may belong to another service by
     the time that the body has arrived.
@@ -386,12 +391,12 @@ def judged_service(request: Request) -> str:
 
 
 def origin_of(request: Request) -> str:
-    """Return the client's address, or "" for a proxied request or a probe."""
+    """Return the client's address, or "" if a proxy or health check sent this."""
     return "" if is_forwarded(request) else request.remote or ""
 
 
 def is_forwarded(request: Request) -> bool:
-    """True if a request came through a proxy, or from a probe."""
+    """True if a request came through a proxy, or from a health check."""
     if isinstance(request, PlainRequest):
         return request.sent.head.is_forwarded
     return any(map(request.headers.__contains__, FORWARDED))

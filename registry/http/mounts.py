@@ -21,8 +21,8 @@ from registry.http.answers import Answer
 from registry.http.connections.request_queue import Priority
 from registry.http.request import PlainRequest, Request
 
-# If its route ``is_fast``, a handler gets either a ``PlainRequest`` or aiohttp's
-# request. Otherwise it always gets aiohttp's.
+# The handler of a route with ``is_fast`` gets either a ``PlainRequest`` or aiohttp's
+# request. The handler of any other route always gets aiohttp's request.
 RouteHandler = Callable[[Any], Awaitable[Answer]]
 
 
@@ -44,7 +44,10 @@ class Route:
 
     @property
     def operation(self) -> str:
-        """The method and the path without patterns: ``GET /path/{part}``."""
+        """The method and path, without the regexes of path parameters.
+
+        An example is ``GET /path/{part}``.
+        """
         return f"{self.method} {_without_patterns(self.path)}"
 
 
@@ -73,7 +76,8 @@ def _refuse_unknown_paths(
 class Mount:
     """The routes and hooks of one protocol."""
 
-    # With a slash at both ends; empty for the protocol that owns all other paths.
+    # The path prefix, with a slash at both ends. It is empty for the protocol that owns
+    # all other paths.
     prefix: str
     routes: Sequence[Route]
     # Returns a request's token in the format of an Authorization header, or None.
@@ -81,8 +85,8 @@ class Mount:
     # Returns the response for an error, also for an unknown path under the prefix.
     error_response: Callable[[Request, RegistryError], web.Response]
     # Returns True if `GET /refusals` and `GET /why` may show the refusal of this
-    # request. A client needs only permissions for services to read these paths, so it
-    # must not see requests about anything else there.
+    # request. To read those two paths, a client needs only permissions for services. So
+    # they must not show requests about anything other than services.
     is_about_services: Callable[[Request], bool] = lambda _: True
     # Called when this replica stops, to end the requests that wait for changes.
     end_watches: Callable[[], None] = lambda: None
@@ -92,8 +96,8 @@ class Mount:
     before_guard: Middleware = _pass_on
     before_handler: Middleware = _refuse_unknown_paths
     # Returns True if the hooks above would change the request or add a warning. The
-    # fast path then leaves it to aiohttp. Called for each GET, and for each target with
-    # ? or %.
+    # fast path then leaves the request to aiohttp. This is called for each GET, and for
+    # each request whose URL contains `?` or `%`.
     needs_hints: Callable[[PlainRequest], bool] = lambda _: False
     # The headers other than Authorization that carry a token or affect the response.
     varying: Sequence[str] = ()
@@ -109,7 +113,8 @@ class Mounts:
 
     def owner(self, request: web.BaseRequest) -> Mount:
         """Return the protocol that a request is for."""
-        # aiohttp's router also matches routes against ``path_safe``.
+        # Use ``path_safe``, because aiohttp's router matches routes against that form
+        # of the path.
         path = request.rel_url.path_safe
         for mount in self._prefixed:
             if path.startswith(mount.prefix):

@@ -70,7 +70,7 @@ def problem_response(
     *,
     asks_itself: bool = False,
 ) -> web.Response:
-    """Render an error with its own headers, in addition to the given ones.
+    """Render an error. The response has ``headers``, plus those the error needs.
 
     ``asks_itself`` means that the client prompts for a token itself, so the browser
     must not show its login dialog.

@@ -26,10 +26,11 @@ from registry.telemetry.metrics import Metrics
 
 _READS = frozenset(("GET", "HEAD", "OPTIONS"))
 _HEARTBEAT = "/heartbeat/{service_id}"
-# Errors that come by the thousand: from clients without a valid token, and in a flood.
+# Errors that come by the thousand, because clients lack a valid token or the replica is
+# flooded with requests.
 FREQUENT = (Unauthenticated, KeysMissing, TokenUnconfirmed, Overloaded)
-# The shortest time between two new warnings in the log. The warnings in between are
-# only stored.
+# The shortest time between two log lines about new warnings. A warning that comes
+# sooner is stored, but not logged.
 LOGGED_EACH_S = 1.0
 
 _log = structlog.stdlib.get_logger()
@@ -70,7 +71,8 @@ class RefusalLog:
         if not is_kept or error.is_routine:
             return
         if isinstance(error, NotOffered):
-            return  # Such clients retry forever. ``ClientTroubles`` counts them.
+            # Their clients retry forever. ``ClientTroubles`` counts these errors.
+            return
         sent = _sent(request, path)
         if isinstance(error, FREQUENT) and self._refusals.has_just(
             sent["peer"], error.code
@@ -105,7 +107,7 @@ class RefusalLog:
 
 
 def _sent(request: Request, path: str) -> dict[str, str]:
-    """Return the fields of ``Sent``. ``path`` is a template."""
+    """Return the fields of ``Sent``. ``path`` is the route's path template."""
     subject = parse.subject_of(request)
     return {
         "peer": canonical_host(request.remote or ""),

@@ -17,10 +17,11 @@ from registry.routing.callers.lookups import Seen
 NO_QUERY = URL().query
 
 # A service name, or a function that returns the services that a request currently
-# refers to. The function gets the caller's declared name, its token's name and its
-# address.
+# refers to. The function gets three facts about the caller: the name that it declares,
+# its token's name and its address.
 Services = str | Callable[[tuple[str, str, str]], Iterable[str]]
-# Like a ``Lookup``: (services, way of asking, declared name, token name).
+# Like a ``Lookup``: (services, how the caller asks for them, the caller's declared
+# name, its token's name).
 Asked = tuple[Services, str, str, str]
 # The lookup that a request makes, and the caller's address; see ``callers.note``.
 ASKED: web.RequestKey[tuple[Asked, str]] = web.RequestKey("asked")
@@ -39,7 +40,10 @@ def seen_in(asked: Asked, address: str) -> Iterator[Seen]:
 
 
 class Head(msgspec.Struct, frozen=True, gc=False):
-    """The parsed headers of a fast-path request. Equal headers share one object."""
+    """The parsed headers of a fast-path request.
+
+    Requests with equal headers share one object.
+    """
 
     headers: CIMultiDictProxy[str]
     # The parsed values of Content-Length, Connection and If-None-Match.
@@ -56,10 +60,10 @@ class Head(msgspec.Struct, frozen=True, gc=False):
     said: str | None
     origin: str | None
     # The name or address that identifies the caller. If None, the connection's address
-    # does.
+    # identifies the caller.
     known_as: str | None
-    # The tag that identifies the client's copy of the cluster's member list. None if
-    # the client wants no updates of that list.
+    # The tag that identifies which version of the cluster's member list the client has.
+    # None if the client wants no updates of that list.
     members_tag: str | None
 
 
@@ -86,7 +90,7 @@ class ConnectionPeer:
     is_local: bool = False
     # The client uses the socket in the data directory.
     is_by_socket: bool = False
-    # The DNS names and URIs of its verified certificate.
+    # The DNS names and URIs in the client's verified certificate.
     names: Collection[str] = ()
 
 
@@ -148,7 +152,7 @@ class PlainRequest(dict[Any, Any]):
 
 
 def url_of(target: str) -> URL:
-    """Parse a target as aiohttp does."""
+    """Parse a request target (path and query) as aiohttp does."""
     path, _, query = target.partition("?")
     return URL.build(path=path, query_string=query, encoded=True)
 

@@ -41,9 +41,9 @@ from registry.http.watchers import WATCHERS_SHARE
 from registry.support.private_apis.tls import ending_in_turn, tls_protocol
 from registry.wire.limits import LimitUse
 
-# The size of a connection's receive buffer; Linux doubles it. It is small because the
-# first read copies the whole buffer into our memory before any handler can refuse the
-# body, and thousands of clients may send at the same moment.
+# The size of a connection's receive buffer; Linux doubles this value. The buffer is
+# small because the first read copies the whole buffer into our memory before any
+# handler can refuse the body, and thousands of clients may send at the same moment.
 RECEIVED_BYTES = 32 * 1024
 # How many connections are accepted per iteration of the event loop. The loop accepts
 # one per listening descriptor, so the socket gets this many descriptors. With a single
@@ -137,7 +137,7 @@ class ApiServer:
 
     @property
     def port(self) -> int:
-        """The port in use. For port 0 the system chooses one."""
+        """The port in use. If port 0 was configured, the system has chosen it."""
         if self._listener is None or not self._listener.sockets:
             return self._port
         port: int = self._listener.sockets[0].getsockname()[1]
@@ -320,7 +320,10 @@ class ApiServer:
         return held.held_by(held.heaviest())
 
     def shed(self, fitting: int) -> Iterator[None]:
-        """Close connections in steps, down to the ``fitting`` that fit in memory."""
+        """Close connections in steps, until only ``fitting`` are left.
+
+        ``fitting`` is the number of connections that fit into memory.
+        """
         self._context.watchers.fitting = fitting
         return self._connections.shed(fitting)
 
@@ -338,7 +341,7 @@ class ApiServer:
         return ("connections_low",) if self._connections.are_nearly_used_up else ()
 
     def begin_stop(self) -> None:
-        """Announce the end of each connection in its next response.
+        """Make each connection's next response announce that the connection ends.
 
         New connections are still accepted. This call is cheap, so it does not delay a
         concurrent transfer of leadership.
@@ -398,7 +401,7 @@ class ApiServer:
 
 
 def _bound(at: Path) -> socket.socket:
-    """Return a socket at a path in the data directory. Raises OSError."""
+    """Return a Unix socket that is bound to the path ``at``. Raises OSError."""
     own = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         if at.is_socket():  # Left over from a replica that was killed.

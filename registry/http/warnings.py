@@ -33,9 +33,10 @@ NOTED = web.RequestKey("warnings", list[str])
 
 
 def warn(request: Request, text: str) -> None:
-    """Note a sentence such as ``ttl_second is unknown: did you mean ttl_seconds?``.
+    """Add a warning to a request.
 
-    It must not contain values that may be secret.
+    An example is ``ttl_second is unknown: did you mean ttl_seconds?``. The text must
+    not contain values that may be secret.
     """
     texts = request.get(NOTED)
     if texts is None:
@@ -51,7 +52,7 @@ def warnings_of(request: Request) -> Sequence[str]:
 
 
 def bounded(texts: Sequence[str]) -> Sequence[str]:
-    """Return the first few warnings, each once, printable and not too long.
+    """Return the first few distinct warnings, made printable and truncated.
 
     Secrets in URLs are hidden, because other clients can read the warnings.
     """

@@ -99,7 +99,7 @@ class Watchers:
 
     @property
     def count(self) -> int:
-        """How many clients wait."""
+        """The number of clients that are waiting for changes."""
         return self._held.used
 
     @property
@@ -115,11 +115,11 @@ class Watchers:
         return min(self.max_count, max(self.count, int(MEMORY_SHARE * self.fitting)))
 
     def use(self) -> LimitUse:
-        """Return how full the limit is, and what the heaviest user watches."""
+        """Return the watcher limit's usage, and what the heaviest user watches."""
         return self.filling("watchers", self.count, self._limit)
 
     def filling(self, limit: str, used: int, maximum: int) -> LimitUse:
-        """Like ``use``, but for another limit that watchers use up."""
+        """Like ``use``, but for another limit that watchers count towards."""
         return use_of(limit, used, maximum, self._held, _watched)
 
     def held_by(self, user: str) -> int:
@@ -163,7 +163,10 @@ class Watchers:
             del self._admitted[id(request)]
 
     def lookups(self) -> Iterator[Seen]:
-        """Yield the lookups of the waiting callers. You may pause between items."""
+        """Yield the lookups of the waiting callers.
+
+        It is safe to await between two items.
+        """
         for request, _ in self._waiting():
             if ASKED in request:
                 yield from seen_in(*request[ASKED])
@@ -199,10 +202,10 @@ class Watchers:
     ) -> T | None:
         """Count a request as a watcher until ``waiting`` is done; return its result.
 
-        Before returning, the request also waits in the queue of woken queries.
-        ``waiting`` is cancelled if the client disconnects, or its permissions change;
-        the result is then None. Raises TooManyWatchers, or any error that
-        ``judge_again`` raises.
+        Before this returns, the request also waits in the queue of woken queries.
+        ``waiting`` is cancelled if the client disconnects, or if the client's
+        permissions change; the result is then None. Raises TooManyWatchers, or any
+        error that ``judge_again`` raises.
         """
         try:
             with self.admitted(request, CancelWhenLost(waiting), waiting.cancel):
@@ -264,7 +267,7 @@ class Watchers:
         return watcher
 
     def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
-        """Wake one request before the others, which race it for the same lock.
+        """Of the requests that compete for one lock, wake one before the others.
 
         The other requests would only slow the first one down. When they are woken
         later, they mostly find the lock taken, and do not try to acquire it. The first

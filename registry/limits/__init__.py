@@ -1,1 +1,1 @@
-"""Shares a replica's memory and time, and the replicated state, among the clients."""
+"""Divides a replica's memory, its time and the replicated state among the clients."""

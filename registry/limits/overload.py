@@ -66,9 +66,9 @@ class Overload:
         self._is_lasting = is_lasting
 
     def problems(self) -> tuple[str, ...]:
-        """Return the problem code for `degraded`, if the overload has lasted long."""
+        """Return the problem for the field `degraded`, after a long overload."""
         return (OVERLOAD,) if self._is_lasting else ()
 
     def counters(self) -> dict[str, float]:
-        """Return the values of metrics."""
+        """Return the current value of each metric, by its name."""
         return {"registry_overloaded_seconds_total": self._total_s}

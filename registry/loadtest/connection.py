@@ -26,8 +26,8 @@ TIMEOUT_S = 5.0
 # library. A replica sends a keep-alive comment every 15 s.
 SILENCE_S = 40.0
 MAX_BODY_BYTES = 16 * 1024 * 1024
-# Send no caller name. The catalog would keep a named caller for days, and keep
-# reporting the test services that it asked for.
+# Send no caller name. The catalog would remember a named caller for days, and would
+# keep reporting the test services that this caller asked for.
 _HEADERS = "User-Agent: registry-loadtest\r\nX-Registry-Caller: -\r\n"
 _STATUS = re.compile(rb"http/1\.[01] (\d{3})").match
 _LENGTH = re.compile(rb"\ncontent-length: *(\d+)").search
@@ -70,7 +70,8 @@ class Target:
     """A cluster's URLs. ``logins`` maps each URL to its `Authorization` header."""
 
     def __init__(self, logins: Mapping[str, str], ca_file: str = "") -> None:
-        # Imported late: it loads aiohttp, which would slow down shell completion.
+        # Imported late, because this module loads aiohttp, which would slow down shell
+        # completion.
         from registry.support.outbound.resolver import SystemResolver
 
         self.logins, self.ca_file = logins, ca_file
@@ -80,7 +81,7 @@ class Target:
 
 
 class Connection:
-    """A connection to one of the target's URLs, which moves to the next on failure.
+    """A connection to one of the target's URLs. After a failure it uses the next.
 
     ``number`` is the position of the first URL to use. ``source`` is the local address
     to connect from. Only one task may use the connection at a time.
@@ -121,8 +122,8 @@ class Connection:
         """Yield the events of a stream. Raises Failed if the stream breaks."""
         headers = "Accept: text/event-stream\r\nX-Registry-Policies: 1\r\n"
         headers += f"Last-Event-ID: {last_id}\r\n" if last_id else ""
-        # A new stream sends the instance lists at once, unless a proxy buffers it. So
-        # use the short timeout for its first data.
+        # A new stream sends the instance lists at once, unless a proxy buffers the
+        # stream. So wait for the first data only for the short timeout.
         parser, silence_s = EventParser(), SILENCE_S if last_id else TIMEOUT_S
         with self._failing():
             async with asyncio.timeout(TIMEOUT_S):

@@ -9,8 +9,8 @@ from registry.model import TEST_KEY, TEST_VALUE
 from registry.state.catalog.outages.declarations import EXPECT
 
 PREFIX = "loadtest-"
-# The metadata of test instances. With it, their removal or expiry counts as neither an
-# outage nor a mass expiry.
+# The metadata of test instances. Because of this metadata, the removal or expiry of
+# test instances counts as neither an outage nor a mass expiry.
 MARKS = {EXPECT: "0", TEST_KEY: TEST_VALUE}
 # RFC 2544 reserves these addresses for benchmarks.
 HOSTS = IPv4Network("198.18.0.0/15")

@@ -50,8 +50,9 @@ def link_states(catalog: Catalog, links: Iterable[str], now_ms: int) -> list[Lin
 def links_of(catalog: Catalog, name: str) -> list[str]:
     """Return the datacenters that matter to a service.
 
-    The datacenter that it is failed over to comes first, then those that have the
-    service, then those that it may fail over to.
+    First comes the datacenter that the service has failed over to. Then come the
+    datacenters that also have the service, and last the datacenters that the service
+    may fail over to.
     """
     linked = catalog.failovers.datacenters()
     if there := datacenter_of(name):
@@ -65,7 +66,7 @@ def links_of(catalog: Catalog, name: str) -> list[str]:
 
 
 def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
-    """Report that a service is failed over, or why an empty service is not."""
+    """Report a service's failover, or why an empty service has no failover."""
     own = catalog.instances.service(name)
     if there := datacenter_of(name):
         if not catalog.failovers.has_link(there):
@@ -147,7 +148,7 @@ def _may_fail_over(catalog: Catalog, name: str, there: str) -> bool:
 
 
 def held_back(instances: Iterable[Instance]) -> Iterator[Finding]:
-    """Name the versions that their own datacenter has rolled back or retired."""
+    """Report each version that was rolled back or retired in its own datacenter."""
     held = (one.registration for one in instances if one.registration.is_held_back)
     versions = {(r.datacenter, plain_name(r.name), r.version) for r in held}
     for there, name, version in sorted(versions)[:MAX_NAMED]:

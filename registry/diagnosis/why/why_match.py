@@ -1,4 +1,4 @@
-"""What the query of `registry why` names: a service, an id, an address or a host."""
+"""Finds what a `registry why` query refers to: a service, id, address or host."""
 
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
@@ -20,7 +20,8 @@ MAX_NEAREST = 5
 # The search for a client-chosen id stops once this many registrations have matched.
 MAX_NAMESAKES = 10_000
 
-# Returns a registration's other ids, starting with the one that its client uses.
+# Returns the other ids of a registration, besides its service id. The first of them is
+# the id that the registration's client uses.
 KnownIds = Callable[[Registration], tuple[str, ...]]
 
 
@@ -31,7 +32,7 @@ class Match(NamedTuple):
     found: Sequence[Instance] = ()
     left: Sequence[Gone] = ()
     machines: Sequence[Machine] = ()
-    # Similar names, if the query names nothing.
+    # Names that are similar to the query, if the query matches nothing.
     nearest: tuple[str, ...] = ()
     # True if the query also names a service of which only the history is left.
     is_former_service: bool = False
@@ -48,7 +49,8 @@ class Matcher:
 
         The result reflects the catalog at the end of the search, with three exceptions:
         client-chosen ids, similar names, and the instances of a very large host. The
-        search for those yields to the event loop, so they may be slightly older.
+        searches for these three yield to the event loop, so their results may be
+        slightly older.
         """
         match = await self._match(query, sees)
         is_former_service = match.kind == "service" and not match.found
@@ -149,7 +151,7 @@ class Matcher:
 
 
 def instances_at(catalog: Catalog, keys: Iterable[Key], sees: Sees) -> list[Instance]:
-    """Return the instances at these addresses that the client may discover."""
+    """Return the instances at these addresses, if the client may discover them."""
     return [one for key in keys if sees(key[0]) for one in catalog.instances_at(key)]
 
 

@@ -57,12 +57,14 @@ from registry.wire.syncs import SyncState
 from registry.wire.times import time_of
 
 # A process that reads a different source may take over a sync's name only after the
-# holder has not reported for this long. No restart of the holder takes as long.
+# process that holds the sync has not reported for this long. A restart of that holder
+# always takes less time.
 OTHER_SOURCE_S = 300.0
-# How long a client is blocked from a sync name after an administrator evicted it.
+# After an administrator has evicted a client's sync, the client may not use that sync's
+# name for this long.
 BARRED_S = 300.0
-# The maximum number and total size of the ``Unrenewed`` leases in one report. Services
-# that do not fit go into a later report, when the leases in this one have ended.
+# The maximum number and total size of the ``Unrenewed`` leases in one report of a sync.
+# Services that do not fit go into a later report, once the earlier leases have ended.
 MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
 # If the list of a token's permissions is longer than this, a sync's report stores only
 # a hash of the list.
@@ -112,14 +114,15 @@ def is_harmlessly_silent(catalog: Catalog, name: str, now_ms: int) -> bool:
         drained = (_is_drained(catalog, *one) for one in record.report.ended_drained)
         return record.report.ended_empty and all(drained)
     state, has_copies = state_of(record, now_ms), bool(catalog.syncs.copies_of(name))
-    # A sync that cannot read its source is harmless only if its drained copies show
-    # that the source is down on purpose. Without any copies, nothing shows that.
+    # If a sync cannot read its source, that is harmless only if all its copies are
+    # drained, which shows that the source is down on purpose. A sync without any copies
+    # gives no such sign.
     is_silent = state is SyncState.GONE or (state is SyncState.STALE and has_copies)
     return is_silent and not catalog.copies.has_undrained(name)
 
 
 def _is_drained(catalog: Catalog, key: Key, machine: tuple[str, ...]) -> bool:
-    """True if an instance that is gone would be drained, if it came back."""
+    """True if an instance that is gone would be drained on its return."""
     return catalog.drains.get(key) is not None or any(
         record.status is Status.DRAINING and matches(record.registration.tags, key[0])
         for name in machine
@@ -306,7 +309,7 @@ def _stored(permissions: tuple[str, ...]) -> tuple[str, ...]:
 
 
 class SyncWriter:
-    """Carries out one request about one sync. Raises like ``Proposals``."""
+    """Carries out one request for one sync. Raises the errors of ``Proposals``."""
 
     def __init__(
         self,
@@ -365,7 +368,7 @@ class SyncWriter:
         return bool(had) and not any(map(self._covers, had))
 
     def _lost(self) -> list[ServiceName]:
-        """Return the services of the sync's copies that the client may not register."""
+        """Return the services that the sync copied, but the client may not register."""
         if self._covers("*"):
             return []
         syncs = self._catalog.syncs
@@ -397,7 +400,7 @@ class SyncWriter:
         """Return why the client may not replace or end this copy, or '' if it may."""
         one = self._catalog.copies.get(service_id)
         if one is None or one.copy is None or one.copy.sync != self._name:
-            return ""  # The catalog lets a sync change only its own copies.
+            return ""  # The catalog itself protects other syncs' copies.
         if self._covers(one.name):
             return ""
         return (
@@ -425,8 +428,8 @@ class SyncWriter:
             report = replace(report, source_error="", source_age_s=0.0)
             report = replace(report, is_partial=False, is_part_empty=False)
         # The write is refused if the log has a newer report that this replica had not
-        # applied yet. By the time of the refusal, the replica has applied it, so try
-        # again.
+        # applied yet. By the time of the refusal, the replica has applied that newer
+        # report, so try again.
         for _ in range(3):
             record = self.record()
             if record is not None and record.is_removed:
@@ -474,8 +477,8 @@ class SyncWriter:
             return report
         leases = _unrenewed(record, lost) if self._knows_permissions() else ()
         self.problems = (_lost_permission(lost, leases),)
-        # All copies end when the sync's lease ends. Keep the longer TTL, so that the
-        # unrenewed copies do not end early.
+        # All copies end when the sync's lease ends. So keep the longer of the old and
+        # the new TTL. Otherwise the copies that are no longer renewed could end early.
         ttls_s = (record.report.ttl_seconds, report.ttl_seconds)
         return replace(
             report,
@@ -500,7 +503,7 @@ class SyncWriter:
         """Return the report to store.
 
         A process that cannot read its source may be misconfigured. So its report only
-        renews the lease, and keeps the stored source identity and TTL.
+        renews the lease: the stored source identity and TTL do not change.
         """
         permissions = self._permissions if self._knows_permissions() else ()
         report = replace(report, client=self._client, rights=permissions)
@@ -646,7 +649,8 @@ class SyncWriter:
         bar = SyncReport(kind="", holder="", ttl_seconds=BARRED_S, client=client)
         ended = 0
         while True:
-            # Read again each time: a restore replaces the store.
+            # Look up the syncs again in each iteration, because a restore replaces
+            # their store.
             syncs = self._catalog.syncs
             record = syncs.records.get(self._name)
             if record is not None and record.report.client != client:

@@ -34,7 +34,8 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.prefix_patterns import matches, overlaps
 from registry.support.names.remote_names import is_remote
 
-# A page ends after the address that brings it to this size.
+# The size limit of one page of the export. The address that reaches the limit is the
+# page's last.
 PAGE_BYTES = 1024 * 1024
 
 
@@ -44,14 +45,15 @@ class Cursor(msgspec.Struct, frozen=True, array_like=True):
     cluster_id: str
     # See ``Scope.digest``.
     scope: str
-    # The newest index that any page has shown.
+    # The newest log index that any page of this export has shown.
     seen: int
     # The reader needs the changes after this index.
     index: int
     # True while the full list is still being sent.
     is_listing: bool = False
-    # The last address that was sent, if the reader has only part of the full list, or
-    # only part of the changes of the log entry ``index + 1``.
+    # The last address that was sent. It is set only if the reader has received just a
+    # part of the full list, or just a part of the changes in the log entry ``index +
+    # 1``.
     after: Key | None = None
 
 
@@ -67,7 +69,7 @@ class Scope(msgspec.Struct, frozen=True):
         return is_own and matches(self.wanted, name) and matches(self.permitted, name)
 
     def denied(self) -> list[str]:
-        """Return the wanted patterns that match no service which the reader may see."""
+        """Return the wanted patterns for which the reader may see no service."""
         return [one for one in self.wanted if not overlaps(self.permitted, one)]
 
     def digest(self) -> str:
@@ -109,8 +111,8 @@ class ExportPages:
         The catalog must already have reached the index ``cursor.seen``.
         """
         index, digest = self._catalog.index, scope.digest()
-        # Changing the digest restarts the full list. That is needed after each schema
-        # upgrade that adds data to the pages.
+        # A changed digest makes the export send the full list again. That is needed
+        # after each schema upgrade that adds data to the export.
         rules = self._catalog.rules
         digest += "+" * (rules.exports_held_back + rules.exports_schemes)
         if cursor and (cursor.cluster_id, cursor.scope) == (cluster_id, digest):
@@ -170,7 +172,7 @@ class ExportPages:
         return Page([*found.values()], cursor, is_first=False, is_complete=is_complete)
 
     def _is_overtaken(self, found: Container[Key], index: int) -> bool:
-        """True if an election candidate on the page has changed since ``index``."""
+        """True if a candidate of an election in ``found`` changed after ``index``."""
         if index == self._catalog.index:
             return False
         if (later := self._watch.since(index)) is None:

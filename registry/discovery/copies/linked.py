@@ -14,7 +14,7 @@ def source_of(catalog: Catalog, name: str) -> str:
 
 
 def refuse_copy(catalog: Catalog, service_id: str) -> None:
-    """Raise RemoteInstance if the id belongs to a copy that only a link may write."""
+    """Raise RemoteInstance for the id of a copy, if only a link may write it."""
     if (there := datacenter_of(service_id)) and catalog.failovers.has_link(there):
         raise RemoteInstance(f"the instance {only_its_link(there)}")
 

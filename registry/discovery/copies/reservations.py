@@ -17,7 +17,10 @@ NO_ROOM = (
 
 
 class NameReserver:
-    """Serves one request. ``SyncWriter`` checks the client's access to the sync."""
+    """Handles one request for a sync's reserved names.
+
+    The client's access to the sync is checked by ``SyncWriter``, not here.
+    """
 
     def __init__(
         self,
@@ -34,7 +37,7 @@ class NameReserver:
         self._deadline_s = deadline_s
 
     def owners(self) -> dict[ServiceName, str]:
-        """Return the owners of the names that the client may register."""
+        """Map each reserved name that the client may register to its owner."""
         owners = self._context.catalog.reservations.of(self._sync)
         return {name: owner for name, owner in owners.items() if self._covers(name)}
 
@@ -45,7 +48,7 @@ class NameReserver:
         return self._context.catalog.reservations.checksums.get(self._sync, 0)
 
     async def reserve(self, fence: Fence, owners: Mapping[ServiceName, str]) -> bool:
-        """Reserve the free names that the client may register.
+        """Reserve each name that is free, if the client may register it.
 
         Returns False if the limit on reserved names is reached. Raises SyncHeld.
         """

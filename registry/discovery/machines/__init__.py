@@ -1,1 +1,1 @@
-"""Lists the machines that instances run on, and sets their maintenance."""
+"""Lists the machines that instances run on, and begins and ends their maintenance."""

@@ -31,8 +31,8 @@ MIN_FAILURES = 3
 # failure rate is at least this multiple of the rate elsewhere.
 MIN_FACTOR = 2
 # A host or zone with more than this share of all instances is blamed only if most of
-# its instances fail. ``MIN_FACTOR`` is not enough, since most failures would be there
-# anyway.
+# its instances fail. Reaching ``MIN_FACTOR`` is not enough for such a large host or
+# zone, since it would have most of the failures anyway.
 NEARLY_ALL = 0.8
 
 
@@ -102,9 +102,10 @@ def _is_excused(catalog: Catalog, name: str) -> bool:
 
 
 def _is_accepted(catalog: Catalog, gone: Gone) -> bool:
-    """True if a registration ended while drained, or its service is excused.
+    """True if the end of a registration does not count as a failure.
 
-    Such an end does not count as a failure. See ``_is_excused``.
+    That is so if the registration ended while drained, or if ``_is_excused`` is true
+    for its service.
     """
     name = gone.registration.name
     return _is_excused(catalog, name) or any(

@@ -1,8 +1,9 @@
 """A leader task that removes the records of machines that have left.
 
-The record of such a machine has the annotation ``LEFT``. It is kept while it still
-applies to an instance, because removing it would list that instance again. When no such
-instance is left, the record is removed, and a new machine can use the address.
+The record of such a machine has the annotation ``LEFT``. The record is kept while it
+still applies to an instance, because without the record that instance would be listed
+again. When no such instance is left, the record is removed, and a new machine can use
+the address.
 """
 
 import asyncio
@@ -19,7 +20,8 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.prefix_patterns import matches
 
 EACH_S = 0.25
-# Each record of a machine that has left adds this much to the pause between two scans.
+# The pause between two scans grows by this much for each record that has the annotation
+# ``LEFT``.
 PER_RECORD_S = 0.001
 
 _log = structlog.stdlib.get_logger("registry")
@@ -38,7 +40,7 @@ class LeftMachines:
         self._context = context
 
     async def run(self) -> None:
-        """Remove vacant records periodically, until cancelled."""
+        """Keep removing the records that apply to no instance, until cancelled."""
         while True:
             waiting = len(self._context.catalog.instances.annotated.of(*LEFT))
             await asyncio.sleep(EACH_S + waiting * PER_RECORD_S)

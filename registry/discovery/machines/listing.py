@@ -92,7 +92,7 @@ class MachineList:
         )
 
     async def usage(self, machine: Machine) -> Usage:
-        """Count the instances of a machine that ``after`` has yielded."""
+        """Count the instances on ``machine``, which must come from ``after``."""
         catalog, instances = self._catalog, machine.instances
         names = {n for r in machine.records for n in r.shown.registration.machine}
         lost = {

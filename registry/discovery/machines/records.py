@@ -57,18 +57,19 @@ class Machine(msgspec.Struct, frozen=True):
     """A machine as one reader sees it."""
 
     name: str
-    # The worst first: in maintenance, failing, not probed yet, healthy.
+    # Sorted with the worst record first: in maintenance, failing, not probed yet,
+    # healthy.
     records: tuple[Record, ...]
     instances: tuple[Instance, ...]
 
     @property
     def status(self) -> Status:
-        """The status of its worst record."""
+        """The status of the machine's worst record."""
         return self.records[0].shown.status if self.records else Status.HEALTHY
 
     @property
     def addresses(self) -> list[str]:
-        """The addresses in all of its records."""
+        """The addresses in all of the machine's records."""
         return addresses_in(record.shown.registration for record in self.records)
 
     def holds(self, instance: Instance) -> bool:
@@ -170,7 +171,7 @@ async def machines_known_as(
 
 
 def as_one(word: str, found: list[Machine]) -> Machine:
-    """Merge the machines that ``machines_known_as`` returned into one."""
+    """Merge the result of ``machines_known_as`` into a single machine."""
     if len(found) == 1:
         return found[0]
     records = [record for machine in found for record in machine.records]
@@ -200,7 +201,7 @@ def is_named(record: Registration, name: str) -> bool:
 
 
 def addresses_in(records: Iterable[Registration]) -> list[str]:
-    """Return each address of these records once."""
+    """Return the addresses of these records, without duplicates."""
     found = (address for r in records for address in (r.host, *r.machine[1:]))
     return list(dict.fromkeys(filter(None, found)))
 
@@ -212,7 +213,7 @@ def record_request(
 
     If the caller adds probed checks, it must also set ``initial_status`` to starting.
     The first address is the main one. A loopback address identifies no machine, so
-    instances at that host do not count as being on this machine.
+    instances at a loopback address do not count as being on this machine.
     """
     hosts = [canonical_host(address) for address in addresses if address]
     others = (h for h in hosts if not is_loopback(h) and h != host_value(name))

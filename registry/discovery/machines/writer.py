@@ -54,7 +54,7 @@ class MachineWriter:
         return is_within(record, self._services)
 
     def records(self, word: str) -> list[Registration]:
-        """Return the records with this name or address that the client may change."""
+        """Return the records with this name or address, if the client may edit them."""
         return list(filter(self.may_change, self._all(word)))
 
     def named(self, name: str) -> list[Registration]:
@@ -65,10 +65,10 @@ class MachineWriter:
         """Like ``records``, plus other records of the machines with this address.
 
         Any token can attach an address to a machine name, but the address counts only
-        for the services of that token. A record of the machine may cover further
-        services. Such a record is included only if it has no address of its own, and
-        each of its instances either belongs to the token's services or runs at this
-        address.
+        for the services of that token. Another record of the same machine may cover
+        further services. That record is included only if two conditions hold. First,
+        the record has no address of its own. Second, each instance that the record
+        applies to either belongs to the token's services or runs at this address.
         """
         found = {r.service_id: r for r in self.records(word)}
         for name, services in self._nodes_at(word).items():
@@ -92,10 +92,10 @@ class MachineWriter:
         return [each.registration for each in self._catalog.machines.find(word)]
 
     def _nodes_at(self, word: str) -> dict[str, set[str]]:
-        """Map each machine with this address to the services for which it counts.
+        """Map each machine at this address to the services that the address covers.
 
-        The address counts for the services that both this client and the client that
-        wrote the address may register.
+        The address covers a service only if two clients may register that service: this
+        client, and the client that wrote the address.
         """
         found: dict[str, set[str]] = {}
         spellings: dict[str, str] = {}
@@ -131,9 +131,10 @@ class MachineWriter:
         """Return the maintenance records for the machine with this name or address.
 
         The first record covers all services of the client. If other machines have
-        ``word`` as their address, each of them gets a record, too. It covers only the
-        services for which that machine has this address. ``mark`` becomes part of the
-        record ids, so maintenances with different marks do not replace each other.
+        ``word`` as their address, each of them gets a record, too. Each of those
+        records covers only the services that ``_nodes_at`` returns for its machine.
+        ``mark`` becomes part of the record ids, so maintenances with different marks do
+        not replace each other.
 
         The names are resolved only now, so a machine that gets the address later has no
         record.
@@ -168,7 +169,7 @@ class MachineWriter:
         return max(await _together(map(begin, records)))
 
     async def end_maintenance(self, word: str, *, deadline_s: float) -> int:
-        """End each maintenance that the client may end; return the record count."""
+        """End each maintenance that the client may end; count the removed records."""
         records = list(filter(is_maintenance, self.reached(word)))
         return await self.remove(records, deadline_s=deadline_s)
 

@@ -107,7 +107,7 @@ class Drains:
     async def drain_host(
         self, host: str, request: DrainRequest, *, deadline_s: float
     ) -> Drained:
-        """Drain every instance of a host. After an error, only some may be drained."""
+        """Drain all instances of a host. An error may leave some undrained."""
         keys = await self._at_host(host, self._catalog.instances.keys_of_host(host))
         commands = [self._drain(part, request) for part in _parts(keys)]
         drained = await self._propose_all(commands, deadline_s)
@@ -128,7 +128,10 @@ class Drains:
         return replace(undrained, services=frozenset(name for name, *_ in keys))
 
     def still_held(self, service_id: str) -> list[str]:
-        """Say what else keeps an instance off the list: a rollback, or its machines."""
+        """Say what, besides a drain, keeps an instance off the list.
+
+        That can be a rollback, or the maintenance of a machine.
+        """
         registration = self._catalog.registration(service_id)
         if registration is None:
             return []
@@ -158,15 +161,15 @@ class Drains:
         return sorted(found)
 
     def others_at(self, service_id: ServiceId) -> int:
-        """Count the other instances at this address, which its drain also covers."""
+        """Count the other instances at this address. A drain covers them, too."""
         own = self._catalog.registration(service_id)
         return 0 if own is None else self._catalog.count_at(key_of(own)) - 1
 
     async def _at_host(self, host: str, keys: list[Key]) -> list[Key]:
-        """Return the keys with exactly this host.
+        """Return the addresses in ``keys`` that have exactly this host.
 
-        The catalog's host index can return further keys, because it ignores letter case
-        in the zone of an IPv6 address.
+        The catalog's host index can return further addresses, because it ignores letter
+        case in the scope of an IPv6 address (the part after `%`).
         """
         wanted = canonical_host(host)
         found: list[Key] = []

@@ -87,7 +87,7 @@ from registry.support.names.remote_names import is_remote
 DEFAULT_KIND = "http"
 # The minimum time between two warnings that several services share the same address.
 SHARED_WARNING_S = 300.0
-# The number of addresses for which the time of the last warning is kept.
+# The most addresses for which we remember when we last warned.
 SHARED_WARNED = 1_000
 # The maximum number of services that a warning names.
 SHARED_NAMED = 8
@@ -164,7 +164,7 @@ class CheckRules:
 
 
 class SharedAddresses:
-    """Warns of addresses at which several services are registered."""
+    """Warns when several services are registered at the same address."""
 
     def __init__(self, catalog: Catalog, clock: Clock) -> None:
         self._catalog = catalog
@@ -551,7 +551,7 @@ class Registrar:
         name: str = "",
         crashed: str = "",
     ) -> int:
-        """End a registration. If ``name`` is given, it must belong to that service.
+        """End a registration. It must belong to the service ``name``, if given.
 
         ``crashed`` describes how the instance's process failed, if it did. Raises like
         ``register``, or UnknownServiceId.
@@ -762,8 +762,8 @@ class Registrar:
     def _held(
         self, command: ReportCheck, sender: Sender, wait_s: float, deadline_s: float
     ) -> Awaitable[int]:
-        # If commands are waiting in ``_others``, the report must not overtake them. So
-        # it is proposed together with them.
+        # The check report must not overtake the commands that are waiting in
+        # ``_others``. So if there are any, it is proposed together with them.
         if self._others.is_gathering:
             return self._propose(command, command.service_id, deadline_s)
         group, place = self._renewer.report(
@@ -796,12 +796,13 @@ class Registrar:
     async def _set_status(
         self, service_id: ServiceId, report: StatusReport, deadline_s: float, name: str
     ) -> int:
-        """Propose the reported status. Returns the index, or 0 if nothing changes."""
+        """Propose the reported status; return the log index, or 0 if unchanged."""
         registration = self._catalog.registration(service_id)
         if registration is None or name not in ("", registration.name):
             # The registration ended after its renewal.
             raise _unknown_id(service_id)
-        # Use the slot: it keeps the instance's own status, even during a drain.
+        # Read the status from the catalog's ``Slot``, which keeps the instance's own
+        # status even during a drain.
         slot = self._catalog.instances.slot_of(registration)
         if not self._changes_status(report, slot):
             return 0
@@ -831,8 +832,9 @@ class Registrar:
     def _status_by_checks(self, slot: Slot) -> SetStatus | None:
         """Return a command that sets "unhealthy" if a check is failing, else None.
 
-        This is used when a service reports "healthy". Its earlier report took
-        precedence over the check's result, but now that result counts again.
+        This is used when a service reports "healthy". Until then, the service's earlier
+        status report took precedence over the check's result. Now that result counts
+        again.
         """
         newest = self._catalog.instances.newest_lease(slot).registration
         failing = failing_probes(newest, self._catalog.results.of(newest.service_id))

@@ -65,9 +65,9 @@ class ShortIds(Listener):
     ) -> ServiceId | None:
         """Resolve a sent id to a full id, among the services that ``covers`` allows.
 
-        A live registration takes precedence over ended ones, and a full id over short
-        ones. ``by_address`` means that the request acts on an address, so several ids
-        at one address are not ambiguous. Raises AmbiguousId.
+        A live registration takes precedence over an ended one, and a match of the full
+        id over a match of a short id. ``by_address`` means that the request acts on an
+        address, so several ids at one address are not ambiguous. Raises AmbiguousId.
         """
         if self.is_exact(sent, covers):
             return ServiceId(sent)
@@ -100,7 +100,7 @@ class ShortIds(Listener):
         return sent in (registration.service_id, self._short_id_of(registration))
 
     def _has_run_beside(self, ended: Registration, other: Registration) -> bool:
-        """True if both were registered at the same time, at different addresses."""
+        """True if both registrations coexisted, and had different addresses."""
         is_later = self._ended_at(ended) > other.generation
         return is_later and key_of(ended) != key_of(other)
 
@@ -127,7 +127,8 @@ class ShortIds(Listener):
         for key in self._catalog.instance_keys():
             self.instances_changed([key])
             yield
-        # Read ended registrations last, as some may end during the loop above.
+        # Read the ended registrations last, because a registration may end during the
+        # loop above.
         for gone in self._catalog.tombstones.latest():
             self._add(gone.registration)
             yield
@@ -146,7 +147,8 @@ class ShortIds(Listener):
             return
         self._ids.setdefault(short_id, set()).add(service_id)
         self._entries.append((short_id, service_id))
-        # Two entries are checked for each new one, so outdated ones cannot pile up.
+        # Check two old entries for each new entry, so that outdated entries cannot pile
+        # up.
         for _ in range(2):
             self._check_oldest()
 

@@ -24,7 +24,8 @@ LEVELS = 8
 # Buckets per level. Level 0 alone covers five minutes, and all levels together cover
 # three months.
 LENGTH = 16_384
-# A lookup first searches this many of the newest buckets of level 0, as a fast path.
+# As a fast path, the method ``at`` first searches this many of the newest buckets of
+# level 0.
 RECENT = 8
 
 

@@ -34,11 +34,11 @@ from math import inf
 import msgspec
 
 AT_ONCE = 0.0
-# SHORT_WAIT_S is the delay of a heartbeat whose client made no long pause before it.
+# SHORT_WAIT_S is the delay of a heartbeat that follows no long pause of its client.
 # LONG_WAIT_S is the longest delay of any heartbeat.
 SHORT_WAIT_S, LONG_WAIT_S = 0.02, 0.25
-# A client's pause between heartbeats counts as long if it lasts this time multiplied by
-# the number of replicas (rule 4).
+# A client's pause between heartbeats counts as long if it lasts at least LONG_PAUSE_S
+# times the number of replicas (rule 4 in the module's docstring).
 LONG_PAUSE_S = 0.8
 # After a long pause, the heartbeat is delayed by this fraction of the pause.
 PAUSE_SHARE = 1 / 12
@@ -52,13 +52,13 @@ SERIES = 6
 # A heartbeat that arrives within this time of a response counts as following that
 # response immediately (rule 5).
 FOLLOWS_S = 0.005
-# The highest value of an address's count of overlapping heartbeats. An address counts
-# as shared while that count is above 0, and heartbeats that are sent back to back lower
-# the count. The value is high enough that the count of a busy shared address does not
-# reach 0 by chance.
+# The cap on ``Pace.overlaps``, which counts the overlapping heartbeats from one
+# address. The address counts as shared by several clients while that count is above 0.
+# Heartbeats that are sent back to back lower the count. The cap is high enough that the
+# count of a busy shared address does not reach 0 by chance.
 MAX_OVERLAPS = 8
-# How long we remember that a client sent a row or a series (rule 3), or that its
-# heartbeats overlapped.
+# How long we remember that a client sent heartbeats in quick succession (a "row" or
+# "series", rule 3 in the module's docstring), or that its heartbeats overlapped.
 REMEMBERED_S = 300.0
 # With fewer heartbeats than this in the last second, the replica is nearly idle, and
 # delays no heartbeat.
@@ -132,7 +132,10 @@ class Sender(msgspec.Struct, gc=False):
     is_in_row: bool = False
 
     def answered(self, now_s: float) -> None:
-        """Record that a heartbeat was answered or has failed, after ``arrived``."""
+        """Record that a heartbeat was answered or has failed.
+
+        Call this only after ``BatchDelay.arrived``.
+        """
         if (at_address := self.at_address) is not None:
             connection = self.connection
             at_address.unanswered -= 1
@@ -170,7 +173,7 @@ class BatchDelay:
         return max(SHORT_WAIT_S, min(pause_s * PAUSE_SHARE, LONG_WAIT_S))
 
     def _pause_s(self, sender: Sender, service_id: str, now_s: float) -> float:
-        """Return the client's pause if it is long, and otherwise 0."""
+        """Return the client's pause before this heartbeat; 0 unless it was long."""
         addresses, connection = self._addresses, sender.connection
         if (at_address := addresses.get(sender.address)) is None:
             at_address = addresses[sender.address] = Pace()

@@ -1,4 +1,4 @@
-"""How each check of an instance is probed, and how long its lease lasts.
+"""How each check of an instance is probed, and how long the lease lasts.
 
 Values in the registration take precedence over the registry's settings.
 """
@@ -67,7 +67,7 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def named(self) -> NamedCheck | None:
-        """The check, if it is a named check, which has an id and a stored result."""
+        """The check if it is named (has an id and a stored result), else None."""
         return self.check if isinstance(self.check, NamedCheck) else None
 
     @property
@@ -181,7 +181,8 @@ def _plan(
     kind, path = check.kind, check.path
     if kind == "http" and not path:
         path = registration.health_endpoint or "/"
-    # Replicas up to version 0.4.0 store checks whose secret is missing.
+    # Replicas up to version 0.4.0 accept and store a check whose secret is missing. For
+    # such a check, probe only the TCP port.
     if lacks_secret(check):
         kind, path = "tcp", ""
     interval_s, timeout_s = _pace_s(check, settings)

@@ -23,9 +23,9 @@ LONGEST_SPAN_S = 0.25
 
 # The longest time that an outage can go unnoticed, and so the most time that the clock
 # may have counted by mistake. A leader without a majority steps down after 0.55 s, and
-# followers notice its silence 0.35 s later. A leader with longer timeouts would step
-# down too late, so it appends an entry. The outage is then noticed because that entry
-# does not commit.
+# followers notice its silence 0.35 s later. A leader with longer Raft timeouts would
+# step down too late, so it appends a log entry as a test. The outage is then noticed
+# because that entry does not commit.
 MAX_OWED_S = 1.0
 
 
@@ -57,7 +57,7 @@ class LeaseClock:
 
     @property
     def max_owed_s(self) -> float:
-        """The longest time that may be counted before a problem is noticed."""
+        """The most lease time that may be counted before an outage is noticed."""
         return MAX_OWED_S + self.write_s
 
     def observe(self, now_s: float, *, able: bool, unnoticed_s: float = 0.0) -> None:
@@ -78,9 +78,9 @@ class LeaseClock:
             self._counted_s = now_s
         elif not able and self._counted_s is not None:
             # The time since the last observation does not count. But the outage may
-            # have begun earlier, in time that was counted, and that time becomes the
-            # debt. Debts are not added up, since no time is counted while there is a
-            # debt.
+            # have begun earlier, in time that was already counted. That time becomes a
+            # debt (``_debt_s``). A new debt is not added to an old one, since no time
+            # is counted while there is a debt.
             ago_s = unnoticed_s - (now_s - self._counted_s)
             self._debt_s = max(self._debt_s, min(self.max_owed_s, ago_s))
         self._able = able

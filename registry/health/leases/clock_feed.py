@@ -61,7 +61,7 @@ class LeaseClockFeed:
         self._committed_s = 0.0
 
     async def run(self) -> None:
-        """Observe until cancelled."""
+        """Call ``observe`` periodically, until cancelled."""
         while True:
             self.observe()
             await asyncio.sleep(EACH_S)
@@ -70,7 +70,7 @@ class LeaseClockFeed:
         now_s, view = self._clock.now_s(), self._view()
         self._lease_clock.postpone(now_s, partial(self.postponement.takes, view, now_s))
         # Progress is measured by the applied index. The commit index would not do: it
-        # can advance before this replica's copy of an entry is on disk.
+        # can advance before an entry is on this replica's disk.
         if view.applied_index != self._applied_index:
             self._applied_index = view.applied_index
             self._note_commit(now_s)
@@ -88,9 +88,9 @@ class LeaseClockFeed:
         )
         if view.term != self._term:
             if self._term is not None:
-                # The former leader may have continued without a majority while it still
-                # sent heartbeats to this replica. So assume that the outage began at
-                # its last commit, which is the last evidence of a majority.
+                # The former leader may have lost its majority, but kept sending Raft
+                # messages to this replica. So assume that the outage began at that
+                # leader's last commit, which is the last evidence of a majority.
                 able, silent_s = False, max(silent_s, now_s - self._committed_s)
             self._term, self._commit_index = view.term, view.commit_index
         elif view.commit_index > self._commit_index:

@@ -82,12 +82,12 @@ log = structlog.get_logger()
 class MassExpiry:
     """Holds back expiry when many leases are about to end together.
 
-    A mass expiry means that more than half of the leases that depend only on
-    heartbeats, and at least five, have a third of their TTL or less left. A network
-    failure is then more likely than that many dead services, so the expiry of each of
-    these leases is held back for one more TTL. This hold ends when most heartbeats are
-    back. The remaining leases then get time for one more heartbeat, as heartbeats do
-    not all return at once.
+    Only the leases that depend on heartbeats alone count here. In a mass expiry, more
+    than half of them, and at least five, have at most a third of their TTL left. A
+    network failure is then more likely than that many dead services, so the expiry of
+    each of these leases is held back for one more TTL. This hold ends when most
+    heartbeats arrive again. The leases that are still overdue then get time for one
+    more heartbeat, as heartbeats do not all return at once.
 
     An object lives for one term of this replica's leadership.
     """
@@ -129,7 +129,7 @@ class MassExpiry:
         return True
 
     async def run(self) -> None:
-        """Resume expiry whenever most heartbeats are back. Runs until cancelled."""
+        """Resume expiry once most heartbeats arrive again. Runs until cancelled."""
         leases = self._leases
         while True:
             await asyncio.sleep(CHECK_EACH_S)
@@ -210,7 +210,7 @@ class LeaseExpiry(Listener):
         return (EVICTIONS_HELD,) if self._leases.is_holding else ()
 
     def counters(self) -> dict[str, float]:
-        """Return the values of metrics; zeros while this replica does not lead."""
+        """Return the value of each metric; zeros unless this replica leads."""
         return {
             "registry_leases": float(len(self._leases)),
             "registry_evictions_held": float(self._leases.is_holding),
@@ -349,7 +349,8 @@ class LeaseExpiry(Listener):
     ) -> None:
         await self._room.acquire()
         task = group.create_task(work())
-        # Release in a callback, because a task that is cancelled early never runs.
+        # Release the semaphore in a callback, because a task that is cancelled early
+        # never runs.
         task.add_done_callback(lambda _: self._room.release())
 
     async def _expire(self, service_ids: list[ServiceId]) -> None:
@@ -405,7 +406,7 @@ class LeaseExpiry(Listener):
         self._leases.enter(service_id, self._now_s())
 
     def _was_over(self, item: Expiry | CheckExpiry) -> bool:
-        """True if the lease or check has expired before, and is due for removal."""
+        """True if the lease or check had already expired, and must now be removed."""
         if isinstance(item, CheckExpiry):
             return any(
                 result.check_id == item.check_id and result.state is CheckState.FAILING
@@ -454,8 +455,8 @@ class LeaseExpiry(Listener):
         ttl_s = record.report.ttl_seconds
         late_s = self.since_s(record.position) - ttl_s
         if record.term and is_remote(name) and syncs.all_of(name):
-            # A link to another datacenter keeps its registrations alive only while it
-            # can read that datacenter. So count the age of its data as well.
+            # A link to another datacenter keeps its copies alive only while it can read
+            # that datacenter. So also count how old the link's data is.
             late_s += record.report.source_age_s
         is_due = ttl_s > 0 and late_s >= 0 if record.term else syncs.all_of(name)
         kept_s = 0.0 if record.is_removed else GONE_FOR_S

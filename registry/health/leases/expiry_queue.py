@@ -97,11 +97,11 @@ class ExpiryQueue:
         return self._deadlines.next_s()
 
     def take_due(self, now_s: float, max_leases: int) -> list[ServiceId]:
-        """Examine the next leases, and remove and return those that are due."""
+        """Examine the leases at the queue's front; remove and return the due ones."""
         return self.still_due(self._deadlines.pop_due(now_s, max_leases), now_s)
 
     def still_due(self, service_ids: list[ServiceId], now_s: float) -> list[ServiceId]:
-        """Return the leases that are still due, and put the others back."""
+        """Return the leases that are still due, and queue the others again."""
         return [item for item in service_ids if self._examine(item, now_s)]
 
     def lasts_s(self, lease: Lease) -> float | None:
@@ -111,7 +111,7 @@ class ExpiryQueue:
         return lease_s(lease.registration, self._settings) or None
 
     def countdown(self, lease: Lease) -> Countdown | None:
-        """Return the lease's countdown that ends first; None if none of them ends."""
+        """Return whichever countdown of the lease ends first; None if none ends."""
         if not lease.registration.checks:
             return self._own_countdown(lease)
         return min(self.countdowns(lease), key=self._ends_s, default=None)
@@ -167,8 +167,8 @@ class ExpiryQueue:
     def extend(self, service_id: ServiceId, now_s: float) -> None:
         """After a mass expiry, give an overdue lease time for one more heartbeat.
 
-        That time is a third of its TTL. In total, the expiry of a lease is delayed by
-        at most one TTL.
+        That time is a third of the lease's TTL. In total, the expiry of a lease is
+        delayed by at most one TTL.
         """
         lease = self._catalog.lease(service_id)
         countdown = None if lease is None else self.countdown(lease)

@@ -46,17 +46,18 @@ ENOUGH_IDS = 8
 # A batch is proposed early once it has this fraction of the expected heartbeats.
 # Waiting for the last few would delay all the others.
 ENOUGH_SHARE = 0.9
-# The most service ids in one Renew command, for heartbeats and for passed checks. A
-# command of this size is applied in well under a millisecond.
+# The most service ids in one Renew command: MAX_IDS for heartbeats, and MAX_CHECKED_IDS
+# for passed checks. A command of this size is applied in well under a millisecond.
 MAX_IDS, MAX_CHECKED_IDS = 128, 200
-# A batch of check reports is proposed at once when it reaches either limit. The last
-# report may cross the byte limit, and still fits into the log entry.
+# A batch of TTL check reports is proposed at once when it reaches either limit. The
+# report that fills the batch may exceed the byte limit, but the batch still fits into
+# one log entry.
 MAX_REPORTS, MAX_REPORT_BYTES = 64, 16 * 1024
 # A renewal's long delay is capped at this fraction of the time that is left until its
 # request's deadline.
 DEADLINE_SHARE = 0.1
-# How long past its deadline we wait for a proposal. The consensus layer normally fails
-# the proposal before that, with a more precise error.
+# How long we keep waiting for a proposal after the proposal's deadline. The consensus
+# layer normally fails the proposal before that, with a more precise error.
 GRACE_S = 0.08
 # The maximum number of heartbeats that wait for a result. Further ones are refused as
 # overloaded.
@@ -172,11 +173,12 @@ class HeartbeatBatcher(Listener):
         wait_s: float = SHORT_WAIT_S,
         sender: Sender | None = None,
     ) -> asyncio.Future[Renewed]:
-        """Renew one lease. Its outcome in the result is OK, REVIVED or a refusal.
+        """Renew one lease. The result maps its id to OK, REVIVED or a refusal.
 
         All heartbeats that are sent together get the same future, which cannot be
-        cancelled. At the latest, the future is done shortly after the last of their
-        deadlines. It may fail with a subclass of NotReplicated, or with OutcomeUnknown.
+        cancelled. At the latest, the future is done shortly after the latest deadline
+        of those heartbeats. The future may fail with a subclass of NotReplicated, or
+        with OutcomeUnknown.
         """
         if self._waiting >= MAX_WAITING:
             refused: Shared[Renewed] = Shared(loop=self._loop)
@@ -246,7 +248,8 @@ class HeartbeatBatcher(Listener):
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         # If another replica's write has changed an instance whose renewal we are
-        # delaying, send the renewal at once. It may now change the instance's status.
+        # delaying, send the renewal at once. After that write, the renewal may change
+        # the instance's status.
         held_keys = self._gathering.held_keys
         if held_keys and not held_keys.isdisjoint(keys):
             self._send_by(-inf)

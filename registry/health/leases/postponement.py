@@ -1,7 +1,7 @@
 """Stops lease time while a voter or a read replica is overloaded, but not for long.
 
 An overloaded replica may be unable to accept its clients' renewals, so the time of the
-overload must not count against their leases (invariant I4 in
+overload must not count against those clients' leases (invariant I4 in
 docs/internals/architecture.md). But dead instances stay listed meanwhile, and one
 throttled follower or one noisy client must not hide an outage. So the total time of
 these stops is limited. Each replica decides for its own lease clock, from the health

@@ -1,8 +1,7 @@
 """A leader task that deletes historical records early if they use too much memory.
 
 It picks the kind of record that uses the most memory, and deletes the oldest records of
-that kind. So when a client causes churn, the records that it produced itself are
-deleted first.
+that kind. So when a client causes churn, that client's own records are deleted first.
 """
 
 import asyncio

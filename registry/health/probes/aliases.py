@@ -30,7 +30,7 @@ class Aliases:
     """Remembers the checks that pass only under the host name that is tried second."""
 
     def __init__(self) -> None:
-        # Maps each of these checks to a deadline. Until then, the check tries its two
+        # Maps each remembered check to a deadline. Until then, the check tries its two
         # host names in reverse order. The oldest entry comes first.
         self._until_s = BoundedMap[tuple[str, int, str], float](MAX_REMEMBERED)
 
@@ -67,9 +67,10 @@ def may_try_again(
 
 
 def better(first: ProbeResult, second: ProbeResult) -> ProbeResult:
-    """Choose between the results under the two host names.
+    """Choose between two probe results, one for each host name.
 
-    Prefers the result that is less likely to be a mere refusal of the host name.
+    A failure may only mean that the server refuses the host name. This prefers the
+    result for which that is less likely.
     """
     if second.passed or second.wrong_status >= 500 > first.wrong_status:
         return second

@@ -64,7 +64,7 @@ async def read(
     within_s: float,
     enough_bytes: float = math.inf,
 ) -> None:
-    """Read as much of a body as the time and the response size limits allow."""
+    """Read as much of a body as the time limit and the size limits allow."""
     with suppress(TimeoutError):
         async with asyncio.timeout(within_s):
             while not answer.is_over and answer.body_bytes < enough_bytes:

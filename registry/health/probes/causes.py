@@ -73,7 +73,7 @@ class ProbeFailure(Enum):
     TIMED_OUT = "timed out"
     UNKNOWN_HOST = "name"
     HANDSHAKE = HANDSHAKE_FAILED
-    # The port may speak another protocol than the probe.
+    # The port may speak a different protocol than the probe does.
     NOT_UNDERSTOOD = f"{RESET}|{CLOSED_UNANSWERED}|{NOT_HTTP}"
     # The response had the wrong status.
     STATUS = r"(^|: )[1-5]\d\d($| \()"
@@ -133,14 +133,14 @@ def connect_failed(error: OSError) -> ProbeResult:
 
 
 def failure_of(error: Exception) -> ProbeResult:
-    """Return the failure for an exception after the connection was made."""
+    """Return the failed result for an exception that came after connecting."""
     if isinstance(error, OSError):
         return failed(_words(error))
     return failed(type(error).__name__)
 
 
 def most_telling(causes: list[str]) -> str:
-    """Return the most informative cause among a host name's failed addresses."""
+    """Return the most informative of the causes for one host name's addresses."""
     # The registry's own failure comes first, since it leaves open whether the target
     # would respond. "No route" comes last: a missing route for IPv4 or IPv6 says less
     # than the failure of the other address family.

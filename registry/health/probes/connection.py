@@ -89,10 +89,10 @@ class Connection(asyncio.Protocol):
 
         ``if_closed`` is the cause to report if the peer closes the connection.
 
-        If too many handshakes are pending, the oldest handshake frees its TLS state but
-        keeps waiting. If its peer hangs, that probe still times out as usual. If its
-        peer does respond, the handshake cannot continue, and that probe is
-        inconclusive.
+        If too many handshakes are pending, the oldest handshake frees its TLS state,
+        but its probe keeps waiting. If the server of that probe hangs, the probe still
+        times out as usual. If the server does respond, the handshake cannot continue,
+        and that probe is inconclusive.
         """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         if len(under_way) >= MAX_HANDSHAKES:
@@ -123,7 +123,7 @@ class Connection(asyncio.Protocol):
         self._send(data)
 
     async def read(self) -> bytes:
-        """Return the next bytes; b'' at the end, whether orderly or not."""
+        """Return the next bytes, or b'' once the connection has closed or broken."""
         if self._tls is None:
             return await self._receive()
         while True:
@@ -142,7 +142,7 @@ class Connection(asyncio.Protocol):
             self._incoming.write(data)
 
     def close(self) -> None:
-        """Close the connection. Send TLS close_notify, but do not await the peer's."""
+        """Close the connection. Send TLS close_notify, but wait for no reply."""
         if self.is_closed:
             return
         self.is_closed = True
@@ -161,7 +161,7 @@ class Connection(asyncio.Protocol):
             self.on_close(self)
 
     def _advance_handshake(self) -> bool:
-        """True if the handshake is complete."""
+        """Continue the handshake, and return True if it is complete."""
         if self._tls is None:
             raise NotReached(causes.NO_MEMORY)
         try:

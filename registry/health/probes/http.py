@@ -84,7 +84,7 @@ class _NoAnswer(Exception):
 
 
 class HttpProbe:
-    """Probes over HTTP. As the host name, it tries the check's alias and address."""
+    """Probes over HTTP, with the check's alias or its address as the host name."""
 
     def __init__(self, tools: Tools) -> None:
         self._tools = tools
@@ -284,7 +284,7 @@ class _Visit:
             return answer.status == status
 
         # Testing whether the connection may be kept takes a second request (see
-        # `trials`). Do not send that to a slow or failing server.
+        # `trials`). Do not send that request to a slow or failing server.
         is_fast = time.monotonic() - began_s < trials.TRIAL_S
         if is_fast and _is_expected(status, self._target.expected_status):
             self._tools.trials.begin(peer, first, ask)
@@ -294,7 +294,7 @@ class _Visit:
     async def _connect_to_any(
         self, addresses: tuple[str, ...], peer: Peer
     ) -> Connection:
-        """Connect, alternating IPv4 and IPv6 addresses.
+        """Connect to one of the addresses, trying IPv4 and IPv6 alternately.
 
         If connecting or the TLS handshake fails, retry without the first address of
         each family.

@@ -99,8 +99,8 @@ class Answer:
         del self._parser
 
     def on_status(self, reason: bytes) -> None:
-        # Reset this flag, since this may be the status line of a second, unwanted
-        # response.
+        # Reset ``_keeps_alive``, since this may be the status line of a second,
+        # unwanted response.
         self._keeps_alive = False
         self._reason_bytes += len(reason)
         self.is_broken |= self._reason_bytes > MAX_HEADER_BYTES

@@ -46,7 +46,10 @@ _ELSEWHERE = "redirect to another host"
 
 
 class NotSent(Exception):
-    """A request cannot be sent, which ends the probe. The message is the cause."""
+    """Raised if a request cannot be sent, which ends the probe.
+
+    The exception's message is the cause of the probe's failure.
+    """
 
 
 class Request(msgspec.Struct, frozen=True, gc=False):
@@ -105,7 +108,7 @@ class Request(msgspec.Struct, frozen=True, gc=False):
 def first_request(target: ProbeTarget, alias: str = "") -> Request:
     """Return the request with which a probe begins, or raise NotSent.
 
-    If the target's path is a URL, its host and port are ignored.
+    If the target's path is a URL, the host and port in that URL are ignored.
     """
     scheme, path, query = "", target.path, ""
     if not path.startswith("/") or "?" in path or "#" in path:
@@ -128,7 +131,8 @@ def first_request(target: ProbeTarget, alias: str = "") -> Request:
 def _own_headers(check: NamedCheck) -> tuple[tuple[str, str], ...]:
     """Return the check's own headers to send.
 
-    If header names differ only in case, only those with the last spelling are sent.
+    If several header names differ only in case, the spelling that comes last wins, and
+    the headers with other spellings are not sent.
     """
     mark = (PROBE_HEADER, WRITTEN_AS + check.alias)
     own = [h for h in check.headers if h[0].lower() not in _FRAMING and h != mark]

@@ -46,9 +46,9 @@ class KeptConnections:
         self._tls: dict[Connection, None] = {}
         self._share = 1.0
         self._idle: dict[Peer, list[Connection]] = {}
-        # A target's first connection gets between 1 and MAX_USES uses. Targets that
-        # were first checked together then do not all need a new handshake at the same
-        # time.
+        # The first connection to a target may be used between 1 and MAX_USES times. So
+        # targets that were first checked together do not all need a new handshake at
+        # the same time.
         self._first_uses = itertools.cycle(range(MAX_USES, 0, -1))
 
     @property
@@ -92,7 +92,7 @@ class KeptConnections:
         return not self._places[connection].left_uses
 
     def give_back(self, connection: Connection) -> None:
-        """Keep a connection after a complete response, or close it."""
+        """After a complete response, keep the connection if possible, or close it."""
         place = self._places.get(connection)
         if place is None or not connection.is_reusable:
             connection.close()
@@ -103,7 +103,7 @@ class KeptConnections:
             self._idle.setdefault(place.peer, []).append(connection)
 
     def shrink(self, count: int) -> None:
-        """Evict connections until at most ``count`` are left, plain ones first."""
+        """Evict connections until at most ``count`` are left, non-TLS ones first."""
         while len(self._places) > max(0, count):
             self._evict(self._plain or self._tls)
 

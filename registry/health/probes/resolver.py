@@ -32,7 +32,8 @@ from registry.health.probes.causes import (
     denied,
 )
 
-# The size of the LRU cache of names. Each instance may have its own name.
+# The size of the LRU cache of host names. It is large because each instance may have
+# its own host name.
 MAX_NAMES = 100_000
 MAX_OF_REDIRECTS = 1_024
 # The limit on concurrent lookups. It applies to new names, and to names whose last
@@ -73,7 +74,7 @@ _NOT_FOUND = frozenset(
 
 
 class Resolution(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The result of a lookup. ``failure`` says why there are no addresses."""
+    """The result of a DNS lookup. ``failure`` says why it has no addresses."""
 
     addresses: tuple[str, ...]
     failure: str
@@ -109,9 +110,10 @@ class Resolver:
         self._hosts.nameservers = []
         self._nameservers = list(nameservers) or None
         self._dns = self._new_channel()
-        # c-ares has its own cache, which only a new channel clears. It keeps answers
-        # for their TTL: ten minutes in Docker, and up to an hour for a name that was
-        # not found. So each channel is used for at most ``MAX_KEPT_S``.
+        # c-ares has its own cache, which can be cleared only by making a new channel
+        # (resolver instance). That cache keeps answers for their DNS TTL: ten minutes
+        # in Docker, and up to an hour for a name that was not found. So each channel is
+        # used for at most ``MAX_KEPT_S``.
         self._usable_until_s = now_s() + MAX_KEPT_S
         self._needs_new_channel = False
         self._renewed_s = -math.inf
@@ -157,7 +159,7 @@ class Resolver:
             self.on_answer(name, known)
 
     def expire(self, host: str) -> None:
-        """Mark a host's answer as expired, so that its next use looks it up again."""
+        """Mark a host's DNS answer as expired, so the next check resolves it again."""
         name = _name(host)
         if (known := self._answers.get(name)) is not None:
             until_s = min(known.until_s, self._now_s())
@@ -267,7 +269,7 @@ class Resolver:
                 answer = replace(answer, is_in_channel=True)
         finally:
             del self._lookups[name]
-        # If the name server does not respond, keep its last answer.
+        # If the name server did not respond, leave the previous answer in the cache.
         if answer.addresses or answer.failure == NAME_NOT_FOUND:
             self._remember(name, answer)
             self.on_answer(name, answer)
@@ -276,7 +278,7 @@ class Resolver:
         return answer
 
     def _remember(self, name: str, answer: Resolution) -> None:
-        """Cache an answer, and drop the oldest cached answer if it is unusable."""
+        """Cache an answer. Also drop the oldest answer, if it is too old to use."""
         oldest = next(iter(self._answers.values()), None)
         if oldest is not None and self._now_s() >= oldest.until_s + STALE_KEPT_S:
             self._answers.popitem(last=False)

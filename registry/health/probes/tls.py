@@ -14,7 +14,7 @@ def unverified() -> ssl.SSLContext:
 
 
 def context_for(target: ProbeTarget, configured: ssl.SSLContext) -> ssl.SSLContext:
-    """Return the registry's settings, unless the check skips verification."""
+    """Return the ``configured`` context, unless the check skips verification."""
     check = target.check
     return unverified() if check and check.skips_verification else configured
 

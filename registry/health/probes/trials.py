@@ -28,8 +28,8 @@ from registry.health.probes.kept_connections import KeptConnections, Peer
 # longest time that our kept connection may block a server.
 TRIAL_S = 0.2
 TRIAL_EACH_S = 300.0
-# The most servers that get a trial within TRIAL_EACH_S. Connections to further servers
-# are not kept.
+# The most servers that get a trial (see the module's docstring) within TRIAL_EACH_S.
+# Connections to any further server are not kept.
 MAX_TRIED = 20_000
 # The prober counts as busy if it used this much CPU time during a trial.
 BUSY_S = TRIAL_S / 5
@@ -69,7 +69,7 @@ class Trials:
             self._probes[port] = others
 
     def is_due(self, peer: Peer) -> bool:
-        """True if this server has had no recent trial, and a trial may start now."""
+        """True if this server was not tested recently, and a test may start now."""
         tried = self._tried
         while tried and next(iter(tried.values())).until_s < time.monotonic():
             tried.popitem(last=False)

@@ -13,9 +13,10 @@ PAUSE_S = 0.004
 # If the pause between two bursts stretches to this long, the event loop is busy, and
 # the next burst is a single probe.
 BUSY_S = 0.02
-# Bursts shrink until the event loop uses less CPU time than this between two bursts.
-# Otherwise the test of whether a connection may be kept (`trials.py`) would never
-# finish in time, and an overloaded worker could never keep its connections.
+# The number of probes per burst is reduced until the event loop uses less CPU time than
+# this between two bursts. Otherwise the test of whether a connection may be kept
+# (`trials.py`) would never finish in time, and an overloaded worker could never keep
+# its connections.
 COSTLY_S = 0.008
 
 Probing = Callable[[], Coroutine[None, None, None]]
@@ -42,7 +43,7 @@ class Backlog:
 
     @property
     def lag_s(self) -> float:
-        """How long the next probe has waited."""
+        """How long the oldest queued probe has been waiting."""
         first = next(iter(self._waiting.values()), None)
         return 0.0 if first is None else self._loop.time() - first[0]
 

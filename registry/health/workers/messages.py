@@ -23,13 +23,13 @@ class Instructions(msgspec.Struct, gc=False):
     ends_all: bool = False
     orders: list[StandingOrder] = []
     recalled: list[int] = []
-    # This worker's share of ``Workers.room``: while it runs this many probes, it starts
-    # none for a standing order.
+    # This worker's share of ``Workers.room``. While the worker runs this many probes,
+    # it starts no probe for a standing order.
     room: int = 0
 
 
 class Progress(msgspec.Struct, gc=False):
-    """News about the checks that a worker repeats, since its last report."""
+    """What happened to a worker's repeated checks since the worker's last report."""
 
     passes: list[Pass] = []
     returned: list[Returned] = []
@@ -52,7 +52,7 @@ class Order(msgspec.Struct, gc=False):
     cancelled: list[int]
     # The leader's cached DNS answers for the hosts of these probes.
     names: dict[str, Resolution]
-    # The worker's share of the connections that a replica may keep.
+    # The fraction of the replica's pool of kept connections that this worker may use.
     kept_share: float
     # How many TLS connections all workers together may keep.
     max_kept_tls: int
@@ -71,7 +71,7 @@ class Report(msgspec.Struct, gc=False):
     cpu_s: float
     # How long the oldest queued probe has been waiting to start.
     lag_s: float
-    # The send time by `time.monotonic`, which all processes share.
+    # When the report was sent, by `time.monotonic`. All processes share that clock.
     sent_s: float
     standing: Progress
 

@@ -40,14 +40,14 @@ FIRST_PAUSE_S, MAX_PAUSE_S, FORGET_AFTER_S = 0.5, 60.0, 120.0
 REAP_WITHIN_S = 1.0
 WARN_EACH_S = 3_600.0
 # Checks are delegated to workers only while this much memory is spare. Each delegated
-# check takes 1 kB in its worker. When memory is short, it is better spent on the
-# workers themselves and on probes in flight.
+# check takes 1 kB in its worker. Scarce memory is better spent on the workers
+# themselves and on probes in flight.
 SPARE_FOR_ORDERS_BYTES = 128 * 2**20
 
-# The leader's own probes cannot be timed, as their steps mix with all its other work.
-# So the load is estimated as `ProbeTarget.work` times the CPU time per unit of work.
-# That CPU time is assumed to be FIRST_COST_S until the workers have measured
-# MEASURED_WORK units.
+# The leader's own probes cannot be timed, because their steps are interleaved with all
+# the leader's other work. So the load is estimated as `ProbeTarget.work` times the CPU
+# time per unit of work. That CPU time is assumed to be FIRST_COST_S until the workers
+# have measured MEASURED_WORK units.
 FIRST_COST_S, MEASURED_WORK = 0.000_25, 1_000
 # The load is averaged over this many intervals of TICK_S.
 LOAD_TICKS = 4
@@ -182,7 +182,7 @@ class WorkerPool:
         return max([self._repeats.lag_s, *(worker.lag_s for worker in self._ready)])
 
     def counters(self) -> dict[str, float]:
-        """Return the values of metrics."""
+        """Return the current value of each metric, by its name."""
         return {
             "registry_health_workers": float(len(self._ready)),
             "registry_health_worker_failures_total": float(self._failures),
@@ -198,7 +198,7 @@ class WorkerPool:
         if self._ready and self._work - work >= MEASURED_WORK:
             cost_s = (self._cpu_s - cpu_s) / (self._work - work)
             # Use a moving average, since a worker may run a probe some time after we
-            # counted its work.
+            # counted that probe's work.
             self._cost_s += (cost_s - self._cost_s) / 4
             self._measured_from = self._work, self._cpu_s
 

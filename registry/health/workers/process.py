@@ -1,4 +1,4 @@
-"""One worker process as the leader sees it, from its start until it is reaped."""
+"""The leader's handle for one worker process, from start until it is reaped."""
 
 import asyncio
 import os
@@ -35,8 +35,8 @@ SILENT_TICKS, STARTING_TICKS = 8, 120
 # SLICE results are processed per iteration of the event loop, or HURRIED_SLICE once the
 # results are HURRY_AFTER_S late.
 SLICE, HURRIED_SLICE, HURRY_AFTER_S = 16, 256, 0.02
-# Processing this many passes of a repeated check costs as much as processing one
-# ordinary result.
+# Processing this many passed probes of repeated checks costs the leader the same as
+# processing one ordinary result.
 PASSES_PER_RESULT = 4
 REAP_EACH_S = 0.01
 # The workers' nice increment. If CPU is short, a worker gets a third as much CPU as its
@@ -51,7 +51,10 @@ log = structlog.get_logger()
 
 
 class Program(NamedTuple):
-    """How to start a worker. ``setup`` is sent first on its stdin, a socket."""
+    """How to start a worker.
+
+    The worker's stdin is a socket, and ``setup`` is the first data that is sent on it.
+    """
 
     command: list[str]
     environment: dict[str, str]
@@ -71,7 +74,7 @@ class Pool(Protocol):
         """Take over a probe that a worker has lost."""
 
     def count_use(self, cpu_s: float, work: int) -> None:
-        """Add a worker's CPU time, and the work of the probes that it began itself."""
+        """Count a worker's CPU time, and the work of its self-started probes."""
 
 
 class WorkerProcess:
@@ -112,7 +115,7 @@ class WorkerProcess:
         return answer
 
     def instructions(self) -> Instructions:
-        """Return the next message's instructions, for the caller to add to."""
+        """Return the ``Instructions`` of the next message, to be filled in."""
         self._send_soon()
         return self._instructions
 

@@ -18,8 +18,9 @@ from registry.ports import Clock, ProbeResult, ProbeTarget
 # If the leader sends nothing for this long, the worker stops repeating checks. The
 # leader may have stalled, and another leader may be running the checks by then.
 LEADER_SILENT_S = 2.0
-# The longest delay before the worker reports a passed probe, and before it reports that
-# it hands a check back to the leader.
+# PASS_WAITS_S is the longest delay before the worker reports a passed probe.
+# RETURN_WAITS_S is the longest delay before it reports that it hands a check back to
+# the leader.
 PASS_WAITS_S, RETURN_WAITS_S = 0.1, 0.005
 
 
@@ -40,7 +41,7 @@ class Process(Protocol):
 
 
 class Repeater:
-    """Probes each delegated check at its interval, while its result stays the same.
+    """Probes each delegated check at its interval, until the result changes.
 
     Invariant: a delegated check is in the scheduler, is being probed, or was handed
     back to the leader.

@@ -17,7 +17,8 @@ from registry.health.workers.repeater import Repeater
 from registry.ports import Clock, ProbeResult, ProbeTarget
 
 BURST = 64
-# How long a result waits for further results, so that the leader wakes up only once.
+# How long the worker delays a result to collect further results, so that the leader
+# wakes up only once for all of them.
 GATHER_S = 0.025
 # The worker sends a report at least this often, even without results, so that the
 # leader knows that it is alive.

@@ -17,8 +17,8 @@ from registry.http.access.grants import Grant, Permission, RateLimit
 from registry.http.access.patterns import Patterns
 from registry.state.catalog.tokens.entries import TokenEntry
 
-# The name of the default issuer of token entries. Unless the tokens file configures it,
-# this issuer is the Kubernetes cluster that the replica runs in.
+# The name of the issuer that token entries have by default. Unless the tokens file
+# configures that issuer, it is the Kubernetes cluster that the replica runs in.
 KUBERNETES = "kubernetes"
 AUDIENCE = "service-registry"
 GROUPS_CLAIM = "groups"
@@ -31,9 +31,9 @@ _ISSUER_NAME = re.compile(r"[A-Za-z0-9._-]{1,63}")
 _HTTPS = re.compile(r"https://[^\s/@?#]+(/\S*)?")
 # Matches only the hosts that a Content-Security-Policy can express.
 _ORIGIN = re.compile(r"(https://[A-Za-z0-9.-]+(?::[0-9]+)?)(/\S*)?")
-# Patterns in which the namespace can be told apart from the rest of a service name. In
-# them, the namespace is set off by one of the characters `._:~`, which no namespace
-# contains.
+# These match the service patterns in which the namespace can be told apart from the
+# rest of a service name. In such a pattern, one of the characters `._:~` sets off the
+# namespace. No namespace contains these characters.
 _NAMESPACE_FIRST = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([._:~].*)?")
 _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
 
@@ -54,18 +54,19 @@ class Issuer(msgspec.Struct, frozen=True):
     # replica's pod.
     url: str = ""
     audience: str | None = None
-    # If ``keys_url`` or ``keys_file`` is set, the keys are not looked up by OIDC
-    # discovery.
+    # If ``keys_url`` or ``keys_file`` is set, the signing keys are not looked up by
+    # OIDC discovery.
     keys_url: str = ""
     keys_file: str = ""
     # The CA and the bearer token to use in requests to `url` and `keys_url`.
     ca_file: str = ""
     token_file: str = ""
-    # The public OAuth client that people log in with. They then send its ID tokens.
+    # The id of the public OAuth client that people log in with. After the login, they
+    # send the ID tokens that were issued to that client.
     client_id: str = ""
     scopes: tuple[str, ...] = ("profile", "email")
-    # The token endpoint that the console calls for a login. Needed only if it is not on
-    # the host of `url`.
+    # The token endpoint that the console calls for a login. It is needed only if that
+    # endpoint is on another host than `url`.
     token_url: str = ""
     groups_claim: str = GROUPS_CLAIM
     name_claim: str = ""
@@ -137,7 +138,7 @@ class Issuer(msgspec.Struct, frozen=True):
 
 
 def is_https(url: str) -> bool:
-    """True if keys may be fetched from this URL."""
+    """True if signing keys may be fetched from this URL."""
     return _HTTPS.fullmatch(url) is not None
 
 
@@ -146,7 +147,8 @@ class Account(NamedTuple):
 
     namespace: str
     name: str
-    # (issuer name, group) pairs, because issuers may read groups from different claims.
+    # Pairs of (issuer name, group). The issuer is included because each issuer may read
+    # the groups from a different claim.
     groups: tuple[tuple[str, str], ...] = ()
 
     @classmethod
@@ -191,7 +193,7 @@ class AccountIndex[T]:
         return len(self._values)
 
     def add(self, entry: TokenEntry, value: T) -> None:
-        """Add an entry, for which ``matching`` returns ``value``."""
+        """Add an entry. ``matching`` will return ``value`` for this entry."""
         kind = entry.issuer or KUBERNETES, entry.account_kind
         for pattern in entry.accounts:
             self._patterns[kind].add(pattern, len(self._values))

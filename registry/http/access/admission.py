@@ -12,8 +12,8 @@
    it has applied those entries again. It also accepts none while it refills an empty
    disk.
 4. A request to the key-value store does not fail at once. It waits for a leader, just
-   like a request with a token from the tokens file. Its client has no other replica to
-   try, and Spring treats every 5xx response as an empty folder.
+   like a request with a token from the tokens file. Such clients have no other replica
+   to try, and Spring treats every 5xx response as an empty folder of keys.
 """
 
 import asyncio
@@ -80,9 +80,9 @@ class Admission:
                     known = None
                 if not self._may_be_new(caller, authorization):
                     return grant
-                # A known client may just have been given the permission, so try to
-                # catch up. If that fails, assume that the client lacks the permission,
-                # and do not wait for a leader.
+                # If the client is known, it may have been given the permission a moment
+                # ago, so try to catch up. If that fails, assume that the client lacks
+                # the permission, and do not wait for a leader.
                 is_needed = known is None or not self._trusts(known, is_read=is_read)
             elif grant is None or self._trusts(grant, is_read=is_read):
                 return grant
@@ -120,7 +120,7 @@ class Admission:
         return self._has_replayed
 
     def _may_be_new(self, caller: ConnectionPeer, authorization: str | None) -> bool:
-        """True if a token that is not applied here yet could admit this client."""
+        """True if the client may have a token that this replica has not applied."""
         file, catalog = self._gate.tokens, self._context.catalog
         token = token_of(authorization or "")
         digest = digest_of(token)
@@ -133,9 +133,10 @@ class Admission:
             return False
         if UNMARKED_ANNOUNCED in catalog.tokens.marks:
             return True
-        # Every member applies the mark ``UNMARKED_ANNOUNCED`` before a token without
-        # the cluster prefix is added. So a missing mark normally means that there is no
-        # such token. But this member may have lost the mark together with its disk.
+        # Every member applies the mark ``UNMARKED_ANNOUNCED`` before the first token
+        # without the cluster prefix is added. So a missing mark normally means that
+        # there is no such token. But this member may have lost the mark if it has lost
+        # its disk.
         view, rules = self._context.view(), catalog.rules
         if view.caught_up or not file.allows_cluster_tokens:
             return False

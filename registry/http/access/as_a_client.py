@@ -1,7 +1,7 @@
 """Checks the certificate of the HTTP port as a client does: by a handshake in memory.
 
-We do not know which CAs the clients trust. Like the command line, we use the system's
-CAs or SSL_CERT_FILE, plus the CA file in the certificate's directory.
+We do not know which CAs the clients trust. Like the `registry` command, we use the
+system's CAs or SSL_CERT_FILE, plus the CA file in the certificate's directory.
 """
 
 import ssl
@@ -20,8 +20,8 @@ AUTHORITIES = ("ca.crt", "ca.pem")
 class Flaws:
     """What a client finds wrong with a certificate. An empty text means no flaw."""
 
-    # A flaw in the dates or the purpose of the certificate, or of an issuer in the same
-    # file.
+    # A flaw in the dates or the purpose of the certificate. The flaw can also be in an
+    # issuer's certificate that is in the same file.
     itself: str
     # Why the certificate does not match the host name that this replica advertises.
     name: str

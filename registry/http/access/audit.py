@@ -41,7 +41,8 @@ class Kept(msgspec.Struct, gc=False):
     kind: AuditKind
     fields: dict[str, str]
     size_bytes: int
-    # The number of refusals that were skipped within a second after this record.
+    # The number of refusals that the log's rate limit skipped within a second after
+    # this record.
     left_out: int = 0
 
 
@@ -87,7 +88,7 @@ class Audit:
     def refused_call(
         self, remote: str, method: str, client: str, code: str, service: str = ""
     ) -> None:
-        """Record that a gRPC call, or one of the services it asks for, was refused."""
+        """Record the refusal of a gRPC call, or of one service that it asks for."""
         if (more := self._count(code)) is not None:
             subject = {"of_name": service} if service else {}
             fields = _fields(client, remote, f"gRPC {method}", code)
@@ -108,7 +109,10 @@ class Audit:
         return sorted(found, key=attrgetter("at_ms"), reverse=True)
 
     def left_out_since(self, since_ms: int) -> int:
-        """Count the skipped refusals since a time, with a precision of one second."""
+        """Count the refusals that the log has skipped since ``since_ms``.
+
+        The time has a precision of one second.
+        """
         return sum(
             one.left_out for one in self.find(["refusal"], None, since_ms - 1000)
         )
@@ -116,7 +120,8 @@ class Audit:
     def _count(self, code: str) -> dict[str, int] | None:
         """Count a refusal.
 
-        Return extra fields for its log line, or None for no line.
+        Return the extra fields for the refusal's log line, or None if the refusal must
+        not be logged.
         """
         second = int(self._clock.now_s())
         if second != self._second:

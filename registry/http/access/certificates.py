@@ -2,8 +2,8 @@
 
 The listener keeps one TLS context, which delegates each new connection to the most
 recently loaded context. The switch must happen before the handshake, because OpenSSL
-resumes TLS 1.2 sessions from the context that a connection begins with. It does not
-verify the certificate of a resumed session again.
+resumes TLS 1.2 sessions from the context that a connection begins with. OpenSSL does
+not verify the certificate of a resumed TLS session again.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ class TlsFiles:
 
     @property
     def paths(self) -> tuple[Path, ...]:
-        """The files that are set."""
+        """The paths of the TLS files that are configured."""
         given = (self.cert_file, self.key_file, self.client_ca_file)
         return tuple(Path(file) for file in given if file)
 
@@ -58,14 +58,14 @@ class _Listening(ssl.SSLContext):
 class Certificates:
     """Loads and renews the certificates.
 
-    Invariant: new connections use a fully loaded context whose certificate and key
-    match.
+    Invariant: new connections use a fully loaded context whose certificate and private
+    key match.
     """
 
     def __init__(
         self, files: TlsFiles, *, are_clients_known_otherwise: bool, host: str = ""
     ) -> None:
-        """Load the files. Raises ValueError like ``renew``.
+        """Load the TLS files. Raises ValueError like ``renew``.
 
         ``are_clients_known_otherwise`` means that clients can authenticate with tokens,
         so client certificates are optional. Otherwise every client needs a certificate
@@ -81,10 +81,11 @@ class Certificates:
         self.pem = self._read_pem()
 
     def renew(self) -> None:
-        """Read the files again.
+        """Load the TLS files again.
 
         Raises ValueError if the files are invalid, or if the new certificate has a flaw
-        that the former did not have. The former certificates then stay in use.
+        that the former certificate did not have. The former certificates then stay in
+        use.
         """
         context, content = self._load()
         if content != self._content:
@@ -98,7 +99,7 @@ class Certificates:
         self.context.newest, self._content = context, content
 
     def flaws(self) -> Flaws:
-        """Return what clients find wrong with the certificate in use."""
+        """Return the flaws that clients would find in the current certificate."""
         return self._flaws(self.context.newest, self._content)
 
     def _flaws(self, context: ssl.SSLContext, content: str) -> Flaws:
@@ -125,13 +126,13 @@ class Certificates:
         with _reading(f"{certificate} and its key {files.key_file}"):
             context.load_cert_chain(files.cert_file, files.key_file, _refuse_passphrase)
         if files.client_ca_file:
-            # Turn off session resumption. A resumed session is not verified again, so a
-            # client certificate would stay valid after its expiry or the removal of its
-            # CA.
+            # Turn off TLS session resumption. A resumed TLS session is not verified
+            # again, so a client certificate would stay valid after it has expired, or
+            # after its CA was removed.
             context.options |= ssl.OP_NO_TICKET
             context.num_tickets = 0
-            # No partial chains: a certificate grants permissions, so it must lead to a
-            # root CA.
+            # Accept no partial chains. A client's certificate grants permissions, so
+            # its chain must lead to a root CA.
             context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST
             with _reading(f"the clients' authority {files.client_ca_file}"):
                 require_pem(files.client_ca_file, CERTIFICATE, is_bundle=True)

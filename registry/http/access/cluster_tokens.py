@@ -77,7 +77,7 @@ class ClusterTokens(Listener):
         return list(filter(None, grants))
 
     def with_accounts(self, file: Tokens) -> Tokens:
-        """Return the file's tokens with the cluster's accounts and their issuers."""
+        """Return the file's tokens, plus the cluster's accounts and their issuers."""
 
         def grants(issuers: Iterable[str], account: Account) -> list[Grant]:
             ours = self.grants_of_account(issuers, account)
@@ -91,12 +91,15 @@ class ClusterTokens(Listener):
         return replace(file, issuers=issuers, grants_of_account=grants)
 
     def issuer_names(self) -> set[str]:
-        """Return the issuers that the cluster's entries name."""
+        """Return the names of the issuers that appear in the cluster's entries."""
         present = self.store.by_identity
         return {issuer for one, issuer in self._indexed.items() if one in present}
 
     def has_lost_keys(self, identity: str) -> bool:
-        """True if an entry lost key permissions through a change, removal or expiry."""
+        """True if an entry has lost its permissions for the key-value store.
+
+        That can happen through a change, a removal or an expiry.
+        """
         found = self.store.by_identity.get(identity)
         if found is not None and found.entry.has_keys:
             return self.has_expired(found)
@@ -136,8 +139,8 @@ class ClusterTokens(Listener):
         self._renew_gate()
 
     def _index_accounts(self) -> None:
-        # Finds the identities of the entries that match an account, including removed
-        # entries.
+        # An index that finds the identities of all entries that match an account. It
+        # includes removed entries.
         self.accounts = AccountIndex[str]()
         # Maps each identity in ``accounts`` to its issuer.
         self._indexed: dict[str, str] = {}
@@ -176,5 +179,5 @@ class ClusterTokens(Listener):
 
 
 def identities_of(names: Iterable[str]) -> list[str]:
-    """Return the identities of the names in a certificate."""
+    """Return the ``TokenEntry.identity`` for each name in a certificate."""
     return [BY_CERTIFICATE + certificate_name(name) for name in names]

@@ -30,8 +30,8 @@ MAX_PER_SECOND = 1_000_000
 # Scanners for leaked secrets find tokens by this prefix.
 TOKEN_PREFIX = "srt_"
 # The prefix of tokens made for the key-value store. If such a token is unknown, a
-# replica must refuse the request. It must not simply treat the client as having no key
-# permissions.
+# replica must refuse the request. The replica must not simply treat the client as
+# having no permissions for that store.
 KEYS_PREFIX = f"{TOKEN_PREFIX}keys_"
 # The prefix of tokens that the cluster stores. If such a token is unknown, the replica
 # may not have applied it yet.
@@ -66,7 +66,7 @@ def normalized(entry: TokenEntry) -> TokenEntry:
 
 
 def mistakes(of: TokenEntry, issuers: Container[str]) -> list[str]:
-    """Return what is wrong with an entry, given the names of the issuers."""
+    """Return what is wrong with an entry. ``issuers`` has the known issuer names."""
     return [*_mistakes(of), *_account_mistakes(of, issuers)]
 
 

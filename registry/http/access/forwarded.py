@@ -1,4 +1,4 @@
-"""The headers which say that the peer of a connection is not the client itself."""
+"""The headers which show that a request came through a proxy or from a check."""
 
 import ipaddress
 import re

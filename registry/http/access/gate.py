@@ -1,8 +1,9 @@
 """Finds out which client sends a request, and what it may do.
 
-Without a file of tokens, every client may register and read services. Only clients on
-this machine may do more. With such a file, every client needs a token or a certificate,
-except on the socket in the data directory: the directory's permissions protect it.
+Without a tokens file, every client may register and read services. Only clients on this
+machine may do more. With a tokens file, every client needs a token or a certificate.
+The exception is the Unix socket in the data directory, which is protected by that
+directory's permissions.
 
 The cluster's tokens are valid only if there is also a tokens file. If a secret or a
 certificate is listed both in the file and in the cluster, the file's entry applies. An
@@ -77,15 +78,16 @@ class Gate:
         self.used: set[tuple[str, ...]] = set()
         self._with_accounts: tuple[Tokens, Tokens] | None = None
         self._renewing = threading.Lock()
-        # The tokens with key permissions that were removed since this process started,
-        # by digest, oldest first.
+        # The tokens that had permissions for the key-value store, and were removed
+        # since this process started. They are indexed by digest, oldest first.
         self._removed: dict[bytes, Grant] = {}
-        # The names of the secrets and certificates that were removed from the file
-        # since this process started, by identity, oldest first.
+        # The token names of the entries that were removed from the tokens file since
+        # this process started. Only entries with a secret or a certificate are
+        # included. They are indexed by ``TokenEntry.identity``, oldest first.
         self._former_names: dict[str, str] = {}
 
     def follow(self, context: ReplicaContext) -> None:
-        """Start accepting the tokens that the cluster stores, besides the file's."""
+        """Also accept the tokens that the cluster stores, from now on."""
         self.cluster = ClusterTokens(context, lambda: self.wall_s(), self.renew)
         self._with_accounts = None
 
@@ -112,8 +114,8 @@ class Gate:
     def longest_wait_s(self, grant: Grant | None, wanted_s: float) -> float:
         """Return how long a stream or a blocking query may last.
 
-        It ends normally while the token is still valid, so that the client reconnects
-        with its renewed token and sees no error.
+        The request ends without an error while the token is still valid, so that the
+        client reconnects with its renewed token.
         """
         if grant is None or grant.expires_s is None:
             return wanted_s
@@ -136,7 +138,7 @@ class Gate:
         return "open" if self.tokens is None else self.tokens.digest
 
     def admit(self, caller: ConnectionPeer, authorization: str | None) -> Grant | None:
-        """Return the client's grant. None permits only what needs no token.
+        """Return the client's grant, or None if it may do only what needs no token.
 
         Raises TokenRequired, UnknownToken or KeysMissing. This looks only at the
         replica's local state, so a new request must go through ``Admission``.
@@ -175,7 +177,7 @@ class Gate:
         return found
 
     def _of_certificate(self, caller: ConnectionPeer, file: Tokens) -> Grant | None:
-        """Return the grant of the first name in the certificate that has an entry.
+        """Return the grant of the certificate's first name that matches an entry.
 
         An admin entry in the tokens file takes precedence over all other entries.
         """
@@ -189,7 +191,7 @@ class Gate:
         return None
 
     def with_accounts(self, file: Tokens) -> Tokens:
-        """Add the cluster's accounts and their issuers to the present ``tokens``."""
+        """Return the file's tokens, plus the cluster's accounts and their issuers."""
         if self.cluster is None:
             return file
         if self._with_accounts is None or self._with_accounts[0] is not file:
@@ -199,8 +201,8 @@ class Gate:
     def _refuse(
         self, caller: ConnectionPeer, header: str | None, token: str, file: Tokens
     ) -> NoReturn:
-        # Accounts are not looked up here: their JWT has not been verified, so the error
-        # must not name them.
+        # Accounts are not looked up here. An account's JWT has not been verified at
+        # this point, so the error must not name the account.
         for one in _identities(caller, token):
             if self.cluster is not None and (ended := self.cluster.why_ended(one)):
                 refusal = UnknownToken(str(ended))
@@ -274,13 +276,13 @@ class Gate:
     ) -> Grant | None:
         """Like ``admit``, but return ``STRANGER`` if the client lacks a permission.
 
-        ``permission`` is a permission for keys. Some clients expect to have it, and
+        ``permission`` is for the key-value store. Some clients expect to have it, and
         must get an error instead of being treated as a stranger. So this still raises
         for:
 
         - an invalid signed token whose account has the permission;
         - a client that used to have the permission;
-        - an unknown token that was made for keys, or by the cluster.
+        - an unknown token that starts with ``KEYS_PREFIX`` or ``CLUSTER_PREFIX``.
         """
         token = token_of(authorization or "")
         try:
@@ -369,7 +371,7 @@ def demand(
 
 
 def demand_tree(grant: Grant | None, permission: Permission, prefix: str) -> None:
-    """Raise NotPermitted unless this is permitted for all keys with a prefix."""
+    """Raise NotPermitted unless ``permission`` covers all keys with ``prefix``."""
     if grant is not None and not grant.allows_tree(permission, prefix):
         entry = _line(grant, permission, [covering(prefix, is_tree=True)])
         raise NotPermitted(

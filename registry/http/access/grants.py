@@ -8,7 +8,7 @@ from registry.model import MARK
 from registry.support.names.prefix_patterns import matches, matches_tree
 from registry.support.names.remote_names import datacenter_of, is_remote, plain_name
 
-# The pattern that grants all services in a token's entry. A client needs this pattern
+# In a token's entry, this pattern stands for all services. A client needs this pattern
 # for any request that concerns all services.
 EVERY = "*"
 _ROUNDING_S = 1e-6
@@ -48,9 +48,9 @@ PER_SERVICE = (
     Permission.REPORT,
     Permission.POLICY,
 )
-# These permissions list names, or prefixes of names.
+# For these permissions, a token entry lists names, or prefixes of names.
 PER_NAME = (*PER_SERVICE, Permission.LOCK, Permission.LINK)
-# These permissions list keys, not services.
+# For these permissions, a token entry lists keys of the key-value store, not services.
 PER_KEY = (Permission.READ_KEYS, Permission.WRITE_KEYS)
 
 
@@ -90,7 +90,7 @@ class RateLimit:
         return 0.0
 
     def take_back(self) -> None:
-        """Undo the count of the last request."""
+        """Stop counting the last request towards the limit."""
         self._due_s -= self._each_s
 
 
@@ -107,7 +107,8 @@ class Grant:
     # When the signed token expires, in seconds since the epoch. None for other tokens.
     expires_s: float | None = None
     # True if the client has ``BACKUP`` only because it may discover all services and no
-    # entry sets ``backup``. Its snapshots contain no keys.
+    # entry sets ``backup``. The snapshots that this client gets leave out the key-value
+    # store.
     backs_up_by_discover: bool = False
     # The ids of the token entries that this grant was built from. ``is_of_cluster`` is
     # True if the cluster stores any of these entries.
@@ -115,7 +116,7 @@ class Grant:
     is_of_cluster: bool = False
     # The uid of the pod that the signed token is bound to, if any.
     pod: str = ""
-    # True if its token comes from an issuer at which people log in.
+    # True if the client's token comes from an issuer at which people log in.
     is_person: bool = False
 
     def patterns(self, permission: Permission) -> tuple[str, ...]:
@@ -123,14 +124,17 @@ class Grant:
         return (EVERY,) if self.is_admin else self.services.get(permission, ())
 
     def allows(self, permission: Permission, service: str) -> bool:
-        """True if the client has a permission for a service, or for ``EVERY`` one."""
+        """True if the client has a permission for ``service``.
+
+        To ask about all services, pass ``EVERY``.
+        """
         if MARK in service:
             permission, service = needed_for(permission, service)
         patterns = self.services.get(permission, ())
         return self.is_admin or service in patterns or matches(patterns, service)
 
     def allows_tree(self, permission: Permission, prefix: str) -> bool:
-        """True if the client has a permission for every possible key with a prefix."""
+        """True if the permission covers every possible key under ``prefix``."""
         return matches_tree(self.patterns(permission), prefix)
 
 

@@ -17,7 +17,7 @@ from registry.http.request import Request
 
 
 class Judged(msgspec.Struct):
-    """The result of authorizing a request, and the means to repeat the check."""
+    """The result of authorizing a request, and what is needed to do so again."""
 
     grant: Grant | None
     gate: Gate
@@ -25,9 +25,9 @@ class Judged(msgspec.Struct):
     tokens: Tokens | None
     # Authorizes the request again: returns the current grant, or raises the refusal.
     again: Callable[[Request], Grant | None]
-    # The service of the registration whose id is in the path.
+    # If the path has a registration's id: the service of that registration.
     service: str = ""
-    # That registration's full id; the path may have a short id.
+    # The full id of the registration in the path. The path itself may have a short id.
     service_id: str = ""
 
 

@@ -12,8 +12,9 @@ from registry.state.keys.limits import MAX_KEY_BYTES
 from registry.support.names.prefix_patterns import matches_tree
 
 _PLACEHOLDER = re.compile(r"\{(name|namespace)\}")
-# Matches a pattern whose first placeholder is {namespace}, and in which a character
-# that no namespace contains marks the end of the namespace.
+# Matches a key pattern if its first placeholder is {namespace}, and the end of the
+# namespace is unambiguous. The end is marked by a character that no namespace can
+# contain.
 _CONFINED = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([^a-z0-9*{-].*)?", re.DOTALL)
 # These characters have a special meaning in a pattern, so a pattern cannot match them
 # literally.
@@ -59,10 +60,11 @@ def _broken_rule(pattern: str, *, has_placeholders: bool) -> str:
 def unconfined(
     read: Sequence[str], write: Sequence[str]
 ) -> list[tuple[Permission, str]]:
-    """Return the patterns by which one namespace would reach the keys of another.
+    """Return the patterns that would let a namespace access another's keys.
 
     A pattern may let all namespaces read common keys, such as ``config/application/*``.
-    But it must not cover a folder in which the entry gives each namespace its own keys.
+    But such a pattern must not cover a folder in which the same token entry gives each
+    namespace its own keys.
     """
     folders = [p.partition("{")[0] for p in (*read, *write) if _CONFINED.fullmatch(p)]
 

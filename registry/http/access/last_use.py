@@ -19,8 +19,8 @@ from registry.state.catalog.tokens.expiry import HOUR_MS
 from registry.state.catalog.tokens.store import USES_PER_TOKEN
 
 EACH_S = 2.0
-# Token uses are collected for this long, and then written in one command. That command
-# carries the time of the latest use.
+# The uses of tokens are collected for this long, and then written in one command. That
+# command carries the time of the latest use.
 BATCH_MS = 300_000
 RENEW_MS = HOUR_MS - 2 * BATCH_MS
 MAX_BATCH = 1_000
@@ -29,7 +29,7 @@ STOP_WITHIN_S = 1.0
 
 
 class UseReporter:
-    """Takes token uses from ``Gate.used``, and keeps them until they are in the log."""
+    """Takes the used tokens from ``Gate.used``, and writes their use to the log."""
 
     def __init__(
         self, context: ReplicaContext, gate: Gate, consensus: Consensus
@@ -44,7 +44,7 @@ class UseReporter:
         self._write_at_s = 0.0
 
     async def run(self) -> None:
-        """Report until cancelled."""
+        """Call ``report`` periodically, until cancelled."""
         while True:
             await asyncio.sleep(EACH_S)
             await self.report()
@@ -68,7 +68,7 @@ class UseReporter:
         # Also try during shutdown: a leader that has just stepped down may not know its
         # successor yet.
         if context.proposals.has_leader() or context.view().stopping:
-            with suppress(RegistryError):  # The next report tries again.
+            with suppress(RegistryError):  # The next call of ``report`` tries again.
                 # Catch up first, so that an old use does not overwrite a later use that
                 # this replica has not applied yet.
                 await self._consensus.read_barrier(

@@ -2,8 +2,8 @@
 
     token --iss, kid--> a key --signature, aud, exp--> account --entries--> grant
 
-Nothing here waits: `registry/node/issuer_keys.py` fetches the keys in the background.
-A login is stored only in this replica's memory.
+Nothing here waits: `registry/node/issuer_keys.py` fetches the signing keys in the
+background. A verified token is cached only in this replica's memory.
 """
 
 import asyncio
@@ -27,9 +27,11 @@ from registry.limits.budgets.cache import Cache
 RSA_ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
 ALGORITHMS = (*RSA_ALGORITHMS, "ES256", "ES384", "ES512", "EdDSA")
 MIN_RSA_BITS = 2048
-# The issuer's clock may be ahead by this much. The expiry has no such allowance.
+# The issuer's clock may be ahead of ours by this much. No such tolerance applies to a
+# token's expiry.
 CLOCK_SKEW_S = 60
-# The most tokens that are cached, and the most accounts. The oldest are evicted first.
+# The most tokens to cache, and also the most accounts to cache. The oldest are evicted
+# first.
 MAX_REMEMBERED = 30_000
 # The approximate memory of one cached token.
 LOGIN_BYTES = 1_000
@@ -47,7 +49,7 @@ class Key(NamedTuple):
 
     jwk: jwt.PyJWK
     algorithms: tuple[str, ...]
-    # The key's JSON, for recognizing the same key in a later fetch.
+    # The signing key's JSON, for recognizing the same key in a later fetch.
     text: bytes
 
 
@@ -77,10 +79,10 @@ class KeySet:
     # The `iss` claim of the source's tokens. Empty until the keys are fetched.
     url: str = ""
     keys: list[Key] = field(default_factory=list)
-    # The key ids that have appeared in tokens since the last fetch, but are unknown.
+    # The ids of unknown signing keys that have appeared in tokens since the last fetch.
     wanted: set[str] = field(default_factory=set)
-    # The key ids that were wanted when the last fetch began. A token with one of these
-    # ids is refused as invalid if the id is still unknown.
+    # The value of ``wanted`` when the last fetch began. If one of these signing keys is
+    # still unknown, a token that names it is refused as invalid.
     looked_for: set[str] = field(default_factory=set)
 
 
@@ -117,7 +119,7 @@ class _Login(msgspec.Struct):
     header: _Header
     claims: _Claims
     pod: str = ""
-    # The (audience, key) pairs with which PyJWT has verified the token.
+    # The (audience, signing key) pairs with which PyJWT has verified the token.
     proofs: tuple[tuple[str, bytes], ...] = ()
     # The cached grant. It is valid while `generation` equals `Logins._generation`.
     grant: Grant | None = None
@@ -132,7 +134,7 @@ class Logins:
 
     def __init__(self) -> None:
         self.key_sets: defaultdict[KeySource, KeySet] = defaultdict(KeySet)
-        # By issuer name, the source that last supplied keys.
+        # Maps each issuer's name to the source that last supplied its signing keys.
         self.last_sources: dict[str, KeySource] = {}
         # Set when a key id is added to a `KeySet.wanted`.
         self.wants_keys = asyncio.Event()
@@ -147,7 +149,7 @@ class Logins:
         )
 
     def source_in_force(self, issuer: Issuer) -> KeySource:
-        """Return the source whose keys are currently valid for an issuer.
+        """Return the source of the signing keys that are valid for an issuer.
 
         If the configured source changes, the former source stays valid until the new
         one has supplied keys. So a typo in an address locks no client out. An issuer
@@ -160,7 +162,7 @@ class Logins:
         return former if is_same_issuer else issuer.source
 
     def keys_of(self, issuer: Issuer) -> KeySet:
-        """Return the keys that are currently valid for an issuer."""
+        """Return the signing keys that are currently valid for an issuer."""
         return self.key_sets[self.source_in_force(issuer)]
 
     def admit(self, token: str, digest: bytes, tokens: Tokens, now_s: float) -> Grant:
@@ -219,7 +221,8 @@ class Logins:
         names, account = self.claimed(token, tokens.issuers)
         if has_expired and tokens.grants_of_account(names, account):
             issuers = [issuer for issuer in tokens.issuers if issuer.name in names]
-            # A token without the name claim was never admitted.
+            # If the token lacks the claim with the client's name, it was never
+            # admitted.
             with suppress(UnknownToken):
                 name = _client_name(issuers, account, _claims_in(token))
                 return FormerToken(name, "expired")
@@ -228,7 +231,7 @@ class Logins:
     def claims_permission(
         self, token: str, tokens: Tokens, permission: Permission
     ) -> bool:
-        """True if the account that a token claims (unverified) has this permission."""
+        """True if the token's account has this permission. Verifies nothing."""
         grants = tokens.grants_of_account(*self.claimed(token, tokens.issuers))
         return any(grant.patterns(permission) for grant in grants)
 
@@ -237,8 +240,8 @@ class Logins:
     ) -> tuple[list[str], Account]:
         """Return the issuers and the account that a token names, unverified.
 
-        If it names no known issuer, all issuers are returned, because the tokens file
-        may have a wrong url.
+        If the token names no known issuer, all issuers are returned, because the tokens
+        file may have a wrong url.
         """
         claims = _claims_in(token)
         if not isinstance(subject := claims.get("sub"), str):
@@ -249,13 +252,14 @@ class Logins:
         return [issuer.name for issuer in named or issuers], account
 
     def _may_be_issuer(self, issuer: Issuer, url: object) -> bool:
-        """True if ``url`` is the issuer's `iss`, or its `iss` is not known yet."""
+        """True if the issuer's `iss` claim is ``url``, or is not known yet."""
         return (issuer.url or self.keys_of(issuer).url) in ("", url)
 
     def _accepting(self, token: str, login: _Login, tokens: Tokens) -> list[Issuer]:
         """Return the issuers that accept a token, or raise if none does.
 
-        Most Kubernetes clusters have the same `iss`, so only the key tells them apart.
+        Most Kubernetes clusters have the same `iss`, so only the signing key tells them
+        apart.
         """
         url, key_id = login.claims.iss, login.header.kid
         accepting: list[Issuer] = []
@@ -284,7 +288,7 @@ class Logins:
         )
 
     def _ask_for(self, key_id: str, issuers: list[Issuer]) -> Exception:
-        """Ask for the keys to be fetched, and return the error for this request."""
+        """Request a fetch of the signing keys; return the error for this request."""
         error: Exception = UnknownToken(
             f"the token's issuer has no key {_shown(key_id)} (header kid): the key was"
             " withdrawn, or the token is from another cluster"
@@ -347,7 +351,7 @@ def _client_name(issuers: list[Issuer], account: Account, claims: people.Claims)
 
 
 def _claims_in(token: str) -> people.Claims:
-    """Return the claims of a token, unverified; none if it is damaged."""
+    """Return a token's claims without verifying them, or {} if it is malformed."""
     try:
         return jwt.decode(token, options={"verify_signature": False})
     except jwt.PyJWTError, ValueError, RecursionError:

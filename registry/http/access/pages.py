@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from registry.http.request import Request
 
 READS = frozenset(("GET", "HEAD"))
-# The values of Sec-Fetch-Site. "none" means that the user sent the request, not a page,
-# for example from the address bar.
+# Two values of Sec-Fetch-Site. "none" means that no web page sent the request: the user
+# sent it, for example from the address bar.
 _NO_PAGE = "none"
 _OWN = "same-origin"
 _LOCALHOST = re.compile(r"(.+\.)?localhost\.?")
@@ -46,7 +46,7 @@ _USUAL_PORT = 8100
 
 
 class _Address(NamedTuple):
-    """The host and port of a page or of the registry."""
+    """The host and port of a web page or of the registry."""
 
     host: str
     port: int | None
@@ -78,9 +78,9 @@ def may_be_browser(headers: Mapping[str, str]) -> bool:
     """Like ``is_by_browser``, but also True for a read by a headless Chromium.
 
     That browser sends no ``Accept-Language``. It is recognized by its ``User-Agent``
-    and ``Accept-Encoding`` instead, since a web page can neither change the first nor
-    remove the second. The user agents of other browsers are not checked, because
-    ordinary programs copy them.
+    and ``Accept-Encoding`` instead, since a web page can neither change ``User-Agent``
+    nor remove ``Accept-Encoding``. The user agents of other browsers are not checked,
+    because ordinary programs copy them.
     """
     return is_by_browser(headers) or (
         "HeadlessChrome/" in headers.get("user-agent", "")
@@ -90,7 +90,10 @@ def may_be_browser(headers: Mapping[str, str]) -> bool:
 
 
 def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
-    """Return why a browser's read may come from a foreign page, or "" if it can't."""
+    """Return why a browser's read may come from another site's web page.
+
+    Return "" if that is impossible.
+    """
     if request.headers.get("Sec-Fetch-Site", _OWN) not in (_OWN, _NO_PAGE):
         return "another web page asked for this, and only the registry's own may"
     here = _address(request.host)
@@ -118,14 +121,14 @@ def is_ip(host: str) -> bool:
 
 
 def page_of(request: Request) -> str:
-    """Return the origin of the page that sent a write, or "" if no page sent it."""
+    """Return the origin of the web page that sent a write, or "" if none did."""
     if not is_by_page(request):
         return ""
     return visible(request.headers.get("Origin", "unknown")[:_MAX_SHOWN_CHARS])
 
 
 def foreign(request: web.Request) -> str:
-    """Return why a write is not from our own page, or "" if it is."""
+    """Return why a write is not from the registry's own web page, or "" if it is."""
     headers, page = request.headers, page_of(request)
     if any(site != _OWN for site in headers.getall("Sec-Fetch-Site", ())):
         return f"another web page sent this ({page}), and only the registry's own may"
@@ -133,7 +136,8 @@ def foreign(request: web.Request) -> str:
     if not origins:  # Privacy settings can suppress the header.
         return ""
     scheme, _, at = origins[0].partition("://")
-    # A proxy may terminate TLS for us, so the default port follows the page's scheme.
+    # A proxy may terminate TLS for us, so the default port depends on the scheme in the
+    # web page's origin.
     usual = _PORTS.get(scheme)
     there, here = _address(at, usual), _address(request.host, usual)
     if there is None or usual is None or len(origins) > 1:
@@ -154,7 +158,10 @@ def foreign(request: web.Request) -> str:
 
 
 def unsafe_address(request: web.Request) -> str:
-    """Return why a page may not write to this Host without a token, or "" if it may."""
+    """Return why a web page may not write to this Host without a token.
+
+    Return "" if the web page may write.
+    """
     here = _address(request.host)
     if here is not None and is_localhost(here.host):
         return ""

@@ -22,10 +22,10 @@ class _Node:
     The root holds the pieces that come before the first star.
     """
 
-    # Each key is the text up to the next star, and its value is the node after that
-    # star.
+    # Maps a piece of text, up to the next star, to the node after that star.
     children: dict[str, _Node] = field(default_factory=dict)
-    # Maps the last piece of each pattern that ends here to the pattern's numbers.
+    # Maps the last piece of a pattern to the numbers of the patterns that end with this
+    # piece at this node.
     ends: dict[str, list[int]] = field(default_factory=dict)
     # The lengths of the keys of ``children`` and ``ends``.
     lengths: set[int] = field(default_factory=set)

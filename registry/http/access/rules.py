@@ -9,7 +9,7 @@ from registry.wire.audit import AuditKind
 
 
 def none(_request: Request) -> Iterable[str]:
-    """Return no service, so that every valid token permits the request."""
+    """Return no services, so that any valid token is enough for the request."""
     return ()
 
 

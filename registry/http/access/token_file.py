@@ -80,7 +80,7 @@ MAX_SHOWN = 20
 TOKEN_BYTES = 32
 # Finds a digest even inside the pasted output of sha256sum, openssl or docker.
 _DIGEST_SOMEWHERE = re.compile(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", re.IGNORECASE)
-# The start of each table, with its kind.
+# Matches the start of each TOML table, and captures the table's kind.
 _TABLE_START = re.compile(
     r"^(?=[ \t]*\[\[[ \t]*(token|issuer)[ \t]*\]\])", re.MULTILINE
 )
@@ -127,13 +127,14 @@ class Tokens:
     has_backup_entry: bool
     by_account: tuple[AccountEntry, ...]
     grants_of_account: GrantsOfAccount
-    # The issuers in use: those that an entry names, and those at which people log in.
+    # The issuers in use. An issuer is in use if an entry refers to it, or if people log
+    # in at it.
     issuers: tuple[Issuer, ...]
     # A hash that is equal for files that differ only in formatting. Never show it to a
     # client.
     digest: str
-    # ``entries`` has the token entries in force. ``declared`` has all the issuers that
-    # an entry may name.
+    # ``entries`` has the token entries that currently apply. ``declared`` has all the
+    # issuers that an entry may refer to.
     entries: tuple[TokenEntry, ...]
     declared: tuple[Issuer, ...]
     has_admin_entry: bool
@@ -142,7 +143,7 @@ class Tokens:
 
     @property
     def allows_cluster_tokens(self) -> bool:
-        """True if the file has an admin entry and a backup entry.
+        """True if the tokens file has an admin entry and a backup entry.
 
         Then an administrator can always get in, and backups include the cluster's
         tokens.
@@ -179,7 +180,7 @@ class _Document:
     def each[Table: (TokenEntry, Issuer)](
         self, kind: str, struct: type[Table]
     ) -> Iterator[tuple[int, Table]]:
-        """Yield the tables that have the right fields, with their numbers."""
+        """Yield each TOML table that has valid fields, together with its number."""
         for number, fields in enumerate(self.tables[kind], 1):
             try:
                 yield number, convert(fields, struct)
@@ -200,7 +201,7 @@ class _Document:
 
 
 def read(text: str) -> Tokens:
-    """Parse the file. Raises ValueError with one argument per mistake."""
+    """Parse a tokens file. Raises ValueError with one argument per mistake."""
     return _read([_Document(text)])
 
 
@@ -243,8 +244,9 @@ def _tokens(entries: Sequence[TokenEntry], issuers: Mapping[str, Issuer]) -> Tok
     by_certificate: dict[str, TokenEntry] = {}
     for entry in (entry for entry in entries if entry.certificate):
         name = certificate_name(entry.certificate)
-        # Version 0.1.0 allowed several entries that spell one name differently. As in
-        # that version, the entry with the canonical spelling wins.
+        # Version 0.1.0 allowed several entries with different spellings of the same
+        # certificate name. As in that version, the entry with the canonical spelling
+        # wins.
         if name == entry.certificate or name not in by_certificate:
             by_certificate[name] = normalized(entry)
     others = [normalized(entry) for entry in entries if not entry.certificate]
@@ -351,8 +353,9 @@ def convert[Table: (TokenEntry, Issuer)](
             raise ValueError(f"has {meant} twice")
         if meant in ("subject", "group") and isinstance(value, str):
             value = [value]
-        # Keys may contain commas and spaces, so a string is never split into several
-        # keys. A value with these characters must be written as a list.
+        # A key of the key-value store may contain commas and spaces, so a string is
+        # never split into several keys. A value with these characters must be written
+        # as a list.
         if (
             meant in PER_KEY
             and isinstance(value, str)
@@ -386,7 +389,7 @@ def entry(
     backup: bool = False,
     per_second: float | None = None,
 ) -> str:
-    """Return a new entry for the file, with ``%s`` in place of the digest.
+    """Return a new entry for the tokens file, with ``%s`` in place of the digest.
 
     Raises ValueError like ``read``.
     """
@@ -406,9 +409,9 @@ def entry(
 
 
 def without(text: str, name: str, *, keeps_last: bool = False) -> str:
-    """Return the file without the entries of a name; the rest stays as it is.
+    """Return a tokens file's text without the entries that have this name.
 
-    Raises ValueError if there is no such entry.
+    The rest of the text is unchanged. Raises ValueError if there is no such entry.
     """
     parts = _TABLE_START.split(text)[::2]  # Skip the captured table kinds.
     places = [place for place, part in enumerate(parts) if name in names_in(part)]
@@ -437,7 +440,7 @@ def mint(*, for_keys: bool = False, for_cluster: bool = False) -> tuple[str, str
 
 
 def digest_of(token: str) -> bytes:
-    """Return a token's SHA-256, which is its key in ``Tokens.by_digest``."""
+    """Return a token's SHA-256, under which ``Tokens.by_digest`` has its grant."""
     return hashlib.sha256(token.encode("utf-8", "surrogateescape")).digest()
 
 

@@ -37,7 +37,7 @@ class TokenMeter(Listener):
         self._due_s = 0.0
 
     async def run(self) -> None:
-        """Check until cancelled."""
+        """Look for expiring tokens periodically, until cancelled."""
         while True:
             if (now_s := self._context.clock.now_s()) >= self._due_s:
                 self._due_s = now_s + EACH_S
@@ -45,7 +45,10 @@ class TokenMeter(Listener):
             await asyncio.sleep(AFTER_CHANGE_S)
 
     async def check(self) -> None:
-        """Find the expiring tokens. An entry that is also in the file never expires."""
+        """Find the tokens that expire soon.
+
+        An entry that is also in the tokens file never expires.
+        """
         context, file = self._context, self._gate.tokens
         if file is None:
             return
@@ -66,7 +69,7 @@ class TokenMeter(Listener):
         }
 
     def usage(self, *, with_names: bool) -> TokenUsage | None:
-        """Return the summary; None if the cluster has no tokens to report on."""
+        """Summarize the cluster's tokens; None if there are none to report on."""
         store = self._context.catalog.tokens
         file, cluster = self._gate.tokens, self._gate.cluster
         if cluster is None or not (store.holders or RESTORED in store.marks):

@@ -14,7 +14,7 @@ from registry.http.connections.sockets import unaccepted
 from registry.limits.overload import LONG_WAIT_S, Overload
 
 USUAL_LENGTH, LEAST_LENGTH = 1024, 64
-# The rate of accepts is measured over at least this time.
+# The rate at which we accept connections is measured over at least this time.
 MEASURED_S = 1.0
 
 
@@ -35,7 +35,7 @@ class Backlog:
         overload.queues.append(self._look)
 
     def _look(self) -> float:
-        """Adjust the queue's length, and estimate the wait of its oldest connection."""
+        """Resize the queue, and estimate how long its oldest connection has waited."""
         now_s = self._now_s()
         if now_s - self._since_s >= MEASURED_S:
             self._per_s = self.accepted / (now_s - self._since_s)

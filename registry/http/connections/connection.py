@@ -30,19 +30,20 @@ from registry.support.private_apis.request_handler import RequestHandler
 from registry.telemetry.counters import Counters
 
 MAX_LINE_BYTES = 8 * 1024
-# A write's request line may be this long if the excess is an explanation in the query,
-# such as a stack trace.
+# A write's request line may be this long if all bytes beyond MAX_LINE_BYTES belong to
+# an explanation in the query, such as a stack trace.
 MAX_EXPLAINED_LINE_BYTES = 256 * 1024
 _EXPLANATION = re.compile(r"[?&](?:crashed|note|reason)=[^&]*")
 MAX_HEADERS = 64
-# aiohttp pauses reading when twice this much of a body is buffered for the handler.
+# aiohttp pauses reading once it has buffered twice this many bytes of a body for the
+# handler.
 READ_BUFFER_BYTES = 16 * 1024
 READS = ("GET", "HEAD")
 # aiohttp has no exception class for too many headers, only this message.
 TOO_MANY_HEADERS = "Too many headers received"
-# The server cannot tell a close from a half-close, except by timing. A client that ends
-# its input after waiting this long for a leader is taken to have given up. A script
-# that half-closes does so right after its request.
+# The server cannot tell a close from a half-close, except by timing. A script that
+# half-closes does so right after its request. So if a client ends its input only after
+# waiting this long for a leader, we assume that it has given up.
 GIVES_UP_AFTER_S = 1.0
 # After the end of the input we poll whether all requests are answered, because aiohttp
 # has no callback for that. These are the first and the longest polling interval.
@@ -52,7 +53,8 @@ FIRST_POLL_S, LOOK_EVERY_S = 0.001, 0.1
 def judge_long_line(request: web.Request) -> None:
     """Raise HeadTooLarge for a long request line.
 
-    A write is exempt if the excess is only an explanation, such as `reason=`.
+    A write is exempt if the line is long only because of an explanation in the query,
+    such as `reason=`.
     """
     path, mark, query = request.raw_path.partition("?")
     rest = path + _EXPLANATION.sub("", mark + query)
@@ -68,7 +70,7 @@ def _head_too_large() -> HeadTooLarge:
 
 @dataclass(frozen=True, slots=True)
 class ConnectionSettings:
-    """What all connections of a server share."""
+    """The settings that are shared by all connections of a server."""
 
     manager: web.Server
     loop: asyncio.AbstractEventLoop
@@ -163,7 +165,8 @@ class ApiProtocol(RequestHandler):
             max_field_size=MAX_LINE_BYTES,
             max_headers=MAX_HEADERS,
             read_bufsize=READ_BUFFER_BYTES,
-            # A small compressed body can unpack to a huge one. Such bodies are refused.
+            # A small compressed body can unpack to a huge one, so we refuse all
+            # compressed bodies.
             auto_decompress=False,
         )
         self._settings = settings
@@ -227,7 +230,7 @@ class ApiProtocol(RequestHandler):
         """
         self.listener, self._is_watching = listener, is_watching
         if self.transport is None or isinstance(self.transport, DiscardingTransport):
-            listener.lost()  # It was lost before the block began.
+            listener.lost()  # The connection was lost before the block began.
         try:
             yield
         finally:
@@ -306,14 +309,14 @@ class ApiProtocol(RequestHandler):
         return not self.is_waiting
 
     def _is_answering(self) -> bool:
-        """True if just one read request is left, or the client reads nothing."""
+        """True if the client is not reading, or only one GET or HEAD is left."""
         is_read = self.request is not None and self.request.method in READS
         return self.writing_paused or (is_read and not self.has_queued)
 
     # -- the last response
 
     def end_soon(self) -> None:
-        """Close the connection after the next response, which announces that."""
+        """Make the next response announce a close, and then close the connection."""
         self._is_ending = True
 
     def finish_response(

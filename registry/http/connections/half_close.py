@@ -20,7 +20,7 @@ _RECORD_BYTES = 16 * 1024
 
 
 class DiscardingTransport(asyncio.Transport):
-    """Replaces a lost connection until the requests that arrived are carried out."""
+    """Replaces a lost transport until its received requests are carried out."""
 
     def __init__(
         self, lost: asyncio.Transport, protocol: asyncio.Protocol, peername: object
@@ -32,7 +32,7 @@ class DiscardingTransport(asyncio.Transport):
             # stub.
             wire = SimpleNamespace(family=wire.family, setsockopt=lambda *_: None)
         super().__init__(known | {"peername": peername, "socket": wire})
-        # None once it is closed.
+        # None once this transport is closed.
         self._protocol: asyncio.Protocol | None = protocol
 
     def write(self, data: Any) -> None:
@@ -45,7 +45,7 @@ class DiscardingTransport(asyncio.Transport):
         """Do nothing: no more bytes arrive."""
 
     def set_write_buffer_limits(self, *_: object, **__: object) -> None:
-        """Do nothing: it has no buffer."""
+        """Do nothing: this transport has no buffer."""
 
     def get_write_buffer_size(self) -> int:
         """Return 0."""
@@ -108,7 +108,8 @@ def allow_half_close(
     weak_end_input = WeakMethod(end_input)
 
     def on_close_notify() -> None:
-        # A TCP FIN may follow, which would close the connection, too.
+        # Stop reading, because a TCP FIN may follow, and that would also close the
+        # connection.
         tcp.pause_reading()
         # Defer the call: the loop has not yet delivered the data that it has decrypted.
         if (end := weak_end_input()) is not None:

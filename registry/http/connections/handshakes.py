@@ -18,13 +18,13 @@ from registry.ports import Clock
 from registry.support.bounded_map import BoundedMap
 from registry.support.outbound.client_tls import OPERATOR_ALPN
 
-# The header of a TLS record ends with its length.
+# The size of a TLS record's header. The header ends with the record's length.
 RECORD_HEADER_BYTES = 5
 MAX_PROBERS = 256
 _OPERATOR = OPERATOR_ALPN.encode()
-# No handshake begins while this many handshakes that began within the last LONG_WAIT_S
-# are unfinished. Older handshakes do not count, so stalled clients can slow the queue
-# down, but not stop it.
+# Only handshakes that began within the last LONG_WAIT_S count here. While this many of
+# them are unfinished, no new handshake begins. Older handshakes do not count, so
+# stalled clients can slow the queue down, but not stop it.
 MAX_UNFINISHED = 32
 
 # A client's address, and the record header of its ClientHello. A proxy's own health
@@ -45,7 +45,7 @@ def is_probe(request: bytes) -> bool:
 
 
 class HandshakeQueues:
-    """One queue for operators and for known probers, and one for all others."""
+    """Two queues: one for operators and health probers, and one for all others."""
 
     def __init__(
         self, within_s: float, clock: Clock, on_refused: Callable[[], None]
@@ -72,7 +72,7 @@ class HandshakeQueues:
         return handshake
 
     def counters(self) -> dict[str, float]:
-        """Return the values of metrics."""
+        """Return the current value of each metric, by its name."""
         return {"registry_handshakes_waiting": len(self.others) + len(self.urgent)}
 
     def _has_too_many_unfinished(self) -> bool:

@@ -30,16 +30,16 @@ CHECK_EVERY_S = 1.0
 # AGED_SHARE of all connections. So if many clients connected at the same time, most of
 # them have reconnected after ten minutes.
 MAX_AGE_S, AGED_SHARE = 480.0, 1 / 120
-# A busy leader or read replica ends up to SHED_AT_ONCE more connections per check, if
-# they are older than BUSY_AGE_S. These limits keep the cost low if the clients have no
-# other replica to go to.
+# In each check, a busy leader or read replica ends up to SHED_AT_ONCE further
+# connections that are older than BUSY_AGE_S. These limits keep the cost low if the
+# clients have no other replica to go to.
 BUSY_AGE_S, SHED_AT_ONCE = 60.0, 25
 # A replica counts as busy while its event loop uses at least BUSY_CORES of a core, as a
 # moving average. The newest measurement has a small weight, so that startup or a short
 # burst does not count.
 BUSY_CORES, NEWEST_WEIGHT = 0.7, 1 / 20
-# After a member has returned, load balancers are assumed to need up to this long to
-# send it clients again.
+# After a member is back, we assume that load balancers need up to this long to send
+# clients to that member again.
 RETURNS_WITHIN_S = 60.0
 
 # Maps the function that ends a connection to the time at which the connection was
@@ -70,7 +70,7 @@ class Lifetimes:
         self.xds_streams: Opened = {}
         self._checked = now_s(), cpu_s()
         self._cores = 0.0
-        # When a member was last missing.
+        # The last time at which a member of the cluster was not connected.
         self._missing_s = -inf
 
     def headers(self) -> dict[str, str]:
@@ -78,7 +78,7 @@ class Lifetimes:
         return {BUSY_HEADER: "1"} if self._cores >= BUSY_CORES else {}
 
     async def run(self) -> None:
-        """Check regularly, until cancelled."""
+        """Call ``check`` periodically, until cancelled."""
         while True:
             await asyncio.sleep(CHECK_EVERY_S)
             self.check()

@@ -2,7 +2,7 @@
 
 The user of a connection is known only after its first request, so a new connection
 cannot be refused because of its user. Instead, at the limit, a new connection replaces
-one of the connections of the user that has the most.
+a connection of the user with the most connections.
 """
 
 import asyncio
@@ -76,7 +76,7 @@ class Closable(Protocol):
 
 
 class Connection(asyncio.Protocol):
-    """The interface of an open connection that ``Connections`` needs."""
+    """What ``Connections`` needs from each open connection."""
 
     transport: asyncio.Transport
     # True once the connection accepts no further request.
@@ -126,7 +126,7 @@ class Connection(asyncio.Protocol):
 
     @abstractmethod
     def end_soon(self) -> None:
-        """Close after the next response, which says so in a header."""
+        """Make the next response announce a close, and then close the connection."""
 
     @abstractmethod
     def stop(self) -> None:
@@ -148,7 +148,7 @@ class Connection(asyncio.Protocol):
         )
 
     def is_stuck(self) -> bool:
-        """Run one check. True if the client has read nothing in the last few checks.
+        """Check the client's progress; True if it read nothing for a few checks.
 
         This counts checks instead of seconds, so that a replica that was paused does
         not disconnect its clients when it resumes. Acknowledged bytes also count as
@@ -174,7 +174,7 @@ class RefusedConnection(asyncio.Protocol):
     """A connection beyond the limit."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Close it without a response, because sending one could block."""
+        """Close the connection without a response, as sending one could block."""
         cast(asyncio.Transport, transport).abort()
 
 
@@ -188,7 +188,7 @@ class PendingConnection(asyncio.Protocol):
     def __init__(
         self, ready: Callable[[PendingConnection], Connection | RefusedConnection]
     ) -> None:
-        """``ready`` makes the protocol for the time after the handshake."""
+        """``ready`` makes the protocol that takes over after the handshake."""
         self._ready = ready
         # With TLS, the underlying TCP transport.
         self.tcp: asyncio.Transport | None = None
@@ -235,8 +235,8 @@ class Connections:
         self._next_log_s = 0.0
         # Whether each connection ends with its next response.
         self._are_ending = False
-        # During shutdown, more connections are expected until this time of the loop's
-        # clock.
+        # During shutdown, we expect new connections to arrive until this time, on the
+        # loop's clock.
         self._more_until_s = 0.0
         self._is_stopping = False
 
@@ -271,8 +271,8 @@ class Connections:
         beyond = len(self._open) + len(self._pending) - self._max_connections
         # A closed connection still counts for a few iterations of the event loop, so
         # the count can exceed the limit. Pending handshakes have no user yet. To make
-        # room for them, a user's connection is closed only if that user has more than
-        # half as many connections as there are pending handshakes.
+        # room for them, we close a connection only if its user's connection count
+        # exceeds half the number of pending handshakes.
         is_spare = beyond >= MAX_SPARE or (
             beyond >= 0 and not self._close_one(len(self._pending) // 2)
         )
@@ -313,7 +313,7 @@ class Connections:
             connection.close_when_idle()
 
     def shed(self, fitting: int) -> Iterator[None]:
-        """Close connections of the heaviest users until only ``fitting`` remain.
+        """Close the heaviest users' connections, down to a total of ``fitting``.
 
         Yields after each connection, so that the caller can pause.
         """
@@ -353,7 +353,7 @@ class Connections:
             self._none_open.set()
 
     def watch(self) -> None:
-        """Close stuck connections from now on, until ``close``."""
+        """Periodically close the stuck connections, until ``close`` is called."""
         if self._timer is not None:
             self._timer.cancel()
         self._cut_off_stuck(list(self._open))
@@ -371,7 +371,7 @@ class Connections:
             self._loop.call_soon(self._cut_off_stuck, left)
 
     def end_soon(self) -> None:
-        """Close each connection after its next response, even those opened later."""
+        """Close each current or future connection after its next response."""
         self._are_ending = True
         for connection in list(self._open):
             connection.end_soon()
@@ -379,8 +379,8 @@ class Connections:
     async def clients_gone(self, *, until_s: float, hurry: asyncio.Event | None) -> int:
         """Wait until all clients have disconnected, and no new ones arrive.
 
-        Returns the number of connections that remain. The wait ends early at
-        ``until_s`` on the loop's clock, or when ``hurry`` is set.
+        Returns the number of connections that are still open after the wait. The wait
+        ends early at ``until_s`` on the loop's clock, or when ``hurry`` is set.
         """
         loop = self._loop
         if (kept := self._kept()) and loop.time() < until_s:
@@ -400,7 +400,10 @@ class Connections:
         return len(self._pending) + sum([c.is_kept for c in self._open])
 
     def begin_stop(self, *, stuck_s: float) -> None:
-        """Close idle and pending connections, and shorten the stuck timeout."""
+        """Close idle and pending connections, and set a shorter ``stuck_s``.
+
+        That is the timeout for clients that read nothing.
+        """
         self._is_stopping, self._stuck_s = True, stuck_s
         self.watch()
         for connection in list(self._open):

@@ -32,12 +32,12 @@ OWN_DESCRIPTORS = 64
 
 
 def read_limit() -> Limit:
-    """Return the limit of this process."""
+    """Return this process's limit on open files."""
     return resource.getrlimit(resource.RLIMIT_NOFILE)
 
 
 def write_limit(limit: Limit) -> None:
-    """Set the limit of this process. Raises OSError or ValueError."""
+    """Set this process's limit on open files. Raises OSError or ValueError."""
     resource.setrlimit(resource.RLIMIT_NOFILE, limit)
 
 
@@ -56,7 +56,10 @@ def raise_limit(
 
 
 def for_checks(soft_limit: int) -> int:
-    """Return the descriptors for health checks: at most a quarter of the free ones."""
+    """Return how many descriptors health checks may use.
+
+    They get at most a quarter of the descriptors that are not reserved.
+    """
     return min(MAX_FOR_CHECKS, _not_reserved(soft_limit) // 4)
 
 
@@ -69,12 +72,12 @@ def connections_allowed(soft_limit: int) -> int:
 
 
 def for_dns(soft_limit: int) -> int:
-    """Return how many of the connections DNS may use: at most an eighth."""
+    """Return how many client connections DNS may use: at most an eighth of all."""
     return max(1, min(MAX_FOR_DNS, connections_allowed(soft_limit) // 8))
 
 
 def for_xds(soft_limit: int) -> int:
-    """Return how many of the connections xDS may use: at most a third."""
+    """Return how many client connections xDS may use: at most a third of all."""
     return max(1, min(MAX_FOR_XDS, connections_allowed(soft_limit) // 3))
 
 

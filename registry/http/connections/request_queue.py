@@ -3,7 +3,8 @@
 Each priority's share of the event loop decides the order in which clients notice an
 overload: listings are refused first, then registrations. Discovery and heartbeats only
 become slower. The fast path answers within microseconds and has a queue of its own
-(`fast/fast_path.py`). Only its registrations use the queues here.
+(`fast/fast_path.py`). Of the fast path's requests, only registrations use the queues
+here.
 """
 
 from collections.abc import Awaitable, Mapping
@@ -33,7 +34,7 @@ class Priority(Enum):
     REGISTRATION = "registration"
     # Requests to acquire a lock. Renewals and releases have priority FIRST.
     LOCK = "lock"
-    # Responses about many services, for people and tools.
+    # Requests that are about many services. People and tools send them.
     COSTLY = "costly"
 
 
@@ -50,7 +51,7 @@ SHARES: dict[Priority, Share] = {
 
 
 async def wait_for_turn(queue: TurnQueue, connection: ApiProtocol) -> None:
-    """Return when a read of this connection may start. Raises Overloaded.
+    """Wait until a read request on this connection may start. Raises Overloaded.
 
     The read leaves the queue if its connection is lost. A client that has only
     half-closed can still receive the response, so its request stays in the queue, and

@@ -23,9 +23,10 @@ _SO_BUF_LOCK, _RCVBUF_LOCK = 72, 2
 # A Python that was built for old kernels, such as conda's, lacks this Linux constant.
 _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
 DEAD_AFTER_MS = 45_000
-# A host that dies does not close its connections, so its watches would count as callers
-# for many minutes. With these keepalive options, the kernel ends an idle connection
-# after 45 s of silence. For connections with unsent data, see ``is_peer_dead``.
+# A host that dies does not close its connections, so its watchers would count as
+# callers for many minutes. With these keepalive options, the kernel ends an idle
+# connection after 45 s of silence. For connections with unsent data, see
+# ``is_peer_dead``.
 DEAD_PEER_OPTIONS = {
     "TCP_KEEPIDLE": 25,
     "TCP_KEEPALIVE": 25,  # macOS's name for TCP_KEEPIDLE.
@@ -39,7 +40,7 @@ def hang_up(transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> No
 
     A socket that is closed with unread bytes resets the connection, which destroys
     responses in flight. So we only shut down our sending side, and keep reading until
-    the client closes. TLS does that by itself.
+    the client closes. A TLS transport behaves like that by itself.
     """
     if transport.can_write_eof():
         with suppress(OSError):  # The client has reset the connection already.
@@ -56,7 +57,7 @@ def close(transport: asyncio.BaseTransport) -> None:
 
 
 def reset_at_close(transport: asyncio.BaseTransport, *, resets: bool = True) -> None:
-    """Make the close send a TCP reset, which drops unsent bytes."""
+    """Make a later close send a TCP reset, which drops unsent bytes."""
     if not transport.is_closing():
         own, linger = transport.get_extra_info("socket"), struct.pack("ii", resets, 0)
         # With TLS, the underlying socket may be gone already.
@@ -73,7 +74,10 @@ def is_broken(transport: asyncio.BaseTransport) -> bool:
 
 
 def has_hung_up(transport: asyncio.BaseTransport) -> bool:
-    """Like ``is_broken``, but on Linux see a close even if unread bytes precede it."""
+    """Like ``is_broken``, but also detect a close that follows unread bytes.
+
+    That extra detection works only on Linux.
+    """
     if is_broken(transport):
         return True
     poll = select.poll()
@@ -102,8 +106,8 @@ def freeze_receive_buffer(own: socket.socket, *, is_frozen: bool) -> None:
 def kernel_unsent_bytes(transport: asyncio.Transport) -> int:
     """Return the bytes in the kernel's buffer that the client has not acknowledged.
 
-    That buffer holds megabytes, and accepts more only when a third is free. So a slow
-    client reads for a long time before our own buffer shrinks.
+    That buffer holds megabytes, and accepts more data only when a third of it is free.
+    So a slow client reads for a long time before our own buffer shrinks.
     """
     held = bytes(4)
     try:

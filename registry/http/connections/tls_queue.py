@@ -26,7 +26,8 @@ from registry.http.connections.limits import Closable
 from registry.limits.budgets.holdings import Holdings
 from registry.support.private_apis.tls import release_pages
 
-# Reading pauses after this many bytes. A ClientHello is much smaller.
+# Reading pauses once a queued client has sent this many bytes. A ClientHello is much
+# smaller.
 MAX_HELLO_BYTES = 64 * 1024
 
 # Makes the protocol that speaks TLS over a transport.
@@ -83,9 +84,10 @@ class QueuedHandshake(asyncio.Protocol):
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
-        """Enter the queue with the first bytes.
+        """Enter the queue when the client's first bytes arrive.
 
-        Reading goes on meanwhile: a closed connection would not be noticed otherwise.
+        Reading continues while the connection is queued. Otherwise we would not notice
+        if the client closed it.
         """
         assert self._transport is not None
         assert self._timer is not None

@@ -45,8 +45,8 @@ class Share(NamedTuple):
     # If a small piece of work starts without waiting, it counts as only this fraction
     # of one start.
     small_costs: float = 1
-    # While the queue is long, it serves the newest waiter first. But once in this many
-    # starts, it serves the oldest.
+    # While the queue is long, it serves the newest waiter first. But one in every
+    # ``oldest_every`` starts goes to the oldest waiter.
     oldest_every: int = 4
 
 
@@ -110,7 +110,7 @@ class TurnQueue:
     # from ``room``.
 
     def renew(self) -> bool:
-        """Refill ``room`` unless a refill is scheduled. Return True if refilled.
+        """Refill ``room`` and return True, unless a refill is already scheduled.
 
         Call this when ``room`` is used up. The event loop may still be in the same
         iteration, so up to twice the share can start in one iteration.
@@ -122,7 +122,7 @@ class TurnQueue:
         return True
 
     def call(self, start: Callable[[], None]) -> None:
-        """Call ``start`` as soon as there is room, however long that takes."""
+        """Call ``start`` as soon as the budget allows, however long that takes."""
         self._waiting.setdefault(start, self._clock.now_s())
         self._schedule()
 

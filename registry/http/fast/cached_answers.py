@@ -43,12 +43,12 @@ from registry.limits.budgets.cache import Cache
 # the cluster, which is costly. Only the responses that run the check are timed for the
 # latency metrics.
 CHECK_EVERY_S = 0.05
-# The time that one cached response takes. Rendering time is divided by this, and
-# charged to the fast path's budget, which is counted in cached responses.
+# The time that it takes to send one cached response. The fast path's budget is counted
+# in this unit, so rendering time is divided by this value and charged to that budget.
 ANSWER_S = 0.000_02
 # One response header gives the time since the last contact with the leader, in steps of
-# this size. The age at which responses need a staleness warning is a multiple of this
-# step.
+# this size. Responses need a staleness warning from a certain age on, and that age is a
+# multiple of this step.
 CONTACT_STEP_MS = 200
 # The size limits of the caches of requests and of responses. The oldest entries are
 # evicted first. The next request for an evicted entry runs its handler again. A
@@ -80,7 +80,7 @@ class _Answer(msgspec.Struct, gc=False, eq=False):
     # None once the entry has been evicted.
     source: Source | None
     source_bytes: int
-    # The cached reads that have recorded a caller's lookup since the version last
+    # The cached reads for which a caller's lookup was recorded since ``version`` last
     # changed.
     noted: set[_Read]
     # The version of the rendered parts below; None if they are not valid.
@@ -92,7 +92,8 @@ class _Answer(msgspec.Struct, gc=False, eq=False):
     # Empty if the source has ``body_at``.
     body: bytes = b""
     body_bytes: int = 0
-    # The joined response, if it is kept for this period. Otherwise empty.
+    # The whole response as one byte string, if it is kept for the current period (see
+    # the module's docstring). Otherwise empty.
     whole: bytes = b""
 
 
@@ -132,7 +133,7 @@ class CachedAnswers:
         self._check_at_s = 0.0
         self._cluster_id = ""
         self._schema = context.catalog.rules.schema
-        # These fields are reset for each period.
+        # These fields are reset for each period (see the module's docstring).
         self._second = 0
         self._ending = b""
         self._contacts: dict[Callable[[], Headers] | None, bytes] = {}
@@ -239,7 +240,8 @@ class CachedAnswers:
             data = self._assemble(answer, source, version)
             if not data:
                 if limit is not None:
-                    # The guard will count this request towards the rate limit.
+                    # The handler must run, and the guard will then count this request
+                    # towards the rate limit. So undo our own count.
                     limit.take_back()
                 return None
         caller = address if head.known_as is None else head.known_as
@@ -269,7 +271,8 @@ class CachedAnswers:
 
     def _note(self, read: _Read, caller: str, head: Head, address: str) -> None:
         lookups = self._context.lookups
-        # This is the read's first cache hit since its recorded callers were cleared.
+        # This is the first cache hit for ``read`` since ``read.noted`` was last
+        # cleared.
         if not read.noted:
             self._gate.used.add(read.entry_ids)
             lookups.remember(read.answer.noted, read)
@@ -281,7 +284,7 @@ class CachedAnswers:
                 lookups.note(*seen)
 
     def _assemble(self, answer: _Answer, source: Source, version: Hashable) -> bytes:
-        """Return the whole response for this period, or b"" if the handler must run."""
+        """Return the whole current response, or b"" if the handler must run."""
         began_s = self._now_s()
         try:
             if version is None:
@@ -320,7 +323,7 @@ class CachedAnswers:
     def _render(
         self, answer: _Answer, source: Source, version: Hashable
     ) -> bytes | None:
-        """Render and store the parts of a version. Return its current body."""
+        """Render and cache the response's parts for ``version``; return the body."""
         reply = source.render()
         if reply is None or not isinstance(body := reply.body, bytes):
             return None
@@ -341,8 +344,8 @@ class CachedAnswers:
         if headers != answer.headers:
             answer.headers, answer.etag = headers, dict(headers).get("ETag")
         if version != answer.version:
-            # The service may have no instances now, so the next lookup of each caller
-            # must be recorded again.
+            # After this change the service may have no instances. So each caller's next
+            # lookup must be recorded again.
             while answer.noted:
                 answer.noted.pop().noted.clear()
         answer.version, answer.whole = version, b""

@@ -18,7 +18,10 @@ LAST_CHUNK = b"0\r\n\r\n"
 
 
 class Encoder:
-    """Caches encoded headers, as all writes in one log entry get the same headers."""
+    """Caches encoded headers, since many responses have the same ones.
+
+    For example, the responses to all writes in one log entry have the same headers.
+    """
 
     def __init__(self, node_id: str) -> None:
         self._node = (NODE_HEADER, node_id)

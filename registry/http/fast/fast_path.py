@@ -7,7 +7,8 @@
 
 These are the same queues, guard and handlers as in aiohttp (`app.py`). In each turn
 (iteration) of the event loop, all handlers run first, and then their responses are
-sent. A system call between two handlers would empty the processor's caches.
+sent. Sending a response between two handlers would take a system call, which empties
+the processor's caches.
 
 Each response takes microseconds, but ten thousand of them would make a turn of the
 event loop so long that the followers start an election. So after a few hundred
@@ -59,10 +60,11 @@ END_COSTS = 4
 BARRIER_COSTS = 2
 # A write costs WRITE_COSTS, plus 1 for every BODY_BYTES of its body.
 WRITE_COSTS, BODY_BYTES = 2, 64
-# A response costs 1 more for every SENT_BYTES.
+# Sending a response costs one more unit for every SENT_BYTES.
 SENT_BYTES = 16 * 1024
 # A request with a body up to this size counts only as a fraction of a request in its
-# priority's queue (``Share.small_costs``). It skips the queue of ``Priority.BATCH``.
+# priority's queue (``Share.small_costs``). If its priority is ``Priority.BATCH``, such
+# a request does not queue at all.
 SMALL_BYTES = 1024
 
 
@@ -82,7 +84,10 @@ class Answered(Client, Protocol):
         """Send the response."""
 
     async def send(self, data: bytes) -> None:
-        """Send a part of the response, and wait for room. Raises ConnectionError."""
+        """Send a part of the response, and wait while the write buffer is full.
+
+        Raises ConnectionError.
+        """
 
     def close(self) -> None:
         """Close the connection without a response."""
@@ -92,7 +97,7 @@ class Answered(Client, Protocol):
 
 
 class FastPath:
-    """What all connections of a server share."""
+    """The fast path's state, which is shared by all connections of a server."""
 
     def __init__(
         self, context: ServerContext, mounts: Sequence[Mount], guard: Guard
@@ -135,7 +140,7 @@ class FastPath:
         if found is None or not found[0].route.is_fast:
             return False
         sent.route, sent.match_info = found
-        if query:  # Parsing the query alone hits yarl's cache more often.
+        if query:  # Parse the query without the path, for more hits in yarl's cache.
             sent.query = url_of(f"?{query}").query
         if query or sent.method == "GET" or "%" in path:
             request = PlainRequest()
@@ -147,7 +152,7 @@ class FastPath:
     def begin(
         self, sent: Sent, connection: Answered, request: PlainRequest | None = None
     ) -> None:
-        """Schedule the request's handler, which then answers or closes."""
+        """Schedule a request's handler; it will respond or close the connection."""
         costs, barrier = WRITE_COSTS, None
         if sent.method == "GET":
             if request is None and not sent.body:

@@ -42,9 +42,9 @@ _NEED_AIOHTTP = frozenset(
         "transfer-encoding",
     )
 )
-# Java's clients repeat the headers in _LISTS, and offer an upgrade to the protocols in
-# _IGNORED_UPGRADES in each request. A server may ignore such an offer (RFC 9110, 7.8),
-# and aiohttp does.
+# Java's clients repeat the headers in _LISTS. In each request, they also offer an
+# upgrade to a protocol in _IGNORED_UPGRADES. A server may ignore such an offer (RFC
+# 9110, 7.8), and aiohttp does.
 _LISTS = ("accept-encoding", "connection")
 _IGNORED_UPGRADES = ("h2c", "TLS/1.2")
 # Wrappers of Go's client, such as Terraform's provider for Consul, send these headers
@@ -66,8 +66,8 @@ _TRACING = re.compile(
     r":[ -~]*+(?=\r\n|\Z)"
 ).sub
 _END_OF_HEAD = b"\r\n\r\n"
-# The headers that ``Borders`` may hide from aiohttp or httptools, by replacing the last
-# letter of the name.
+# The headers that ``Borders`` may hide from aiohttp or httptools. It hides a header by
+# replacing the last letter of the header's name.
 _HIDDEN = (*_FIRST_WINS, "upgrade")
 _NAMES_TO_HIDE = re.compile(rb"\n((?i:%b))" % "|".join(_HIDDEN).encode()).finditer
 _LONGEST_NAME = max(map(len, _HIDDEN))
@@ -94,7 +94,7 @@ class Parser(Evictable):
         CACHES.add(self)
 
     def parse(self, data: bytes) -> Sent | None:
-        """Return a chunk's first request, if its headers are complete and plain."""
+        """Return a chunk's first request, if that has complete, plain headers."""
         top, end, body = data.partition(_END_OF_HEAD)
         if not end or len(top) > MAX_HEAD_BYTES:
             return None
@@ -159,8 +159,8 @@ class Parser(Evictable):
         is_forwarded = not names.isdisjoint(_FORWARDED)
         said = said_in(headers)
         origin = origin_in(headers) if is_forwarded else None
-        # The cache key says only whether a caller gives a name, but not what the name
-        # is. So all named callers share their cached reads.
+        # The cache key records whether a caller gives a name, but not the name itself.
+        # So all callers with a name share their cached reads.
         variant = ["observer" if said is None else "named" if said else ""]
         variant += [",".join(headers.getall(name, "\r")) for name in self._varying]
         head = Head(
@@ -176,9 +176,9 @@ class Parser(Evictable):
             known_as=said or origin,
             members_tag=headers.get(MEMBERS_HEADER),
         )
-        # The caller has already removed up to MAX_TRACING tracing headers. Cache the
-        # result only if none is left. Otherwise a later request could be accepted with
-        # more than MAX_TRACING of them.
+        # The calling code has already removed up to MAX_TRACING tracing headers. Cache
+        # the result only if no tracing header is left. Otherwise a later request could
+        # be accepted with more than MAX_TRACING tracing headers.
         if _TRACING("", text) == text:
             self._count(3 * len(text) + PAIR_BYTES * len(pairs))
             self._known[text] = head
@@ -211,7 +211,7 @@ class Borders:
     """
 
     def __init__(self) -> None:
-        # None after bytes that httptools cannot parse.
+        # None once httptools has met bytes that it cannot parse.
         self._parser: Any = httptools.HttpRequestParser(self)
         self._is_between = True
         self._is_in_head = False
@@ -267,7 +267,7 @@ class Borders:
 
     def on_header(self, raw_name: bytes, value: bytes) -> None:
         name = raw_name.decode("latin-1").lower()
-        if not self._is_in_head:  # It is a trailer.
+        if not self._is_in_head:  # This header is a trailer: it follows the body.
             self._is_lost = True
         elif name in _FIRST_WINS:
             self._seen.add(name)

@@ -190,7 +190,7 @@ class FastProtocol(Connection):
             self._pass_on(data)
 
     def _take_unusual(self, data: bytes, sent: Sent | None, *, may_wait: bool) -> None:
-        """Take a chunk that is not exactly one plain request."""
+        """Handle a chunk of input that is not exactly one plain request."""
         wait_s = self._settings.body_follows_s if may_wait else 0
         if sent is None or not self._fast.takes(sent):
             self._pass_on(data)
@@ -208,12 +208,12 @@ class FastProtocol(Connection):
         self._queue.room -= 1 + len(data) // SENT_BYTES
         self._answered_s = self._loop.time()
         # ``data`` is empty at the end of a stream. The stream's headers are already
-        # sent, so it cannot announce a close.
+        # sent, so they cannot announce that the connection will close.
         is_last = sent.head.closes or (
             self._is_ending and bool(data) and not self._has_more()
         )
         if transport.is_closing():
-            return  # ``connection_lost`` takes over.
+            return  # ``connection_lost`` will clean up.
         transport.write(encoding.last(data) if is_last else data)
         for piece in more:
             self._queue.room -= len(piece) / SENT_BYTES
@@ -268,7 +268,7 @@ class FastProtocol(Connection):
         self._is_busy = False
         while self._held and not self._is_busy and not self._is_paused:
             if self.transport.is_closing():
-                return  # ``connection_lost`` takes over.
+                return  # ``connection_lost`` will clean up.
             if self._queue.room > 0:
                 data = self._held.popleft()
                 self._held_bytes -= len(data)
@@ -419,8 +419,9 @@ class FastProtocol(Connection):
     def _handle_loss(self, exc: Exception | None = None) -> None:
         """Clean up after a lost connection.
 
-        The queued call to this method also keeps the connection's TLS buffers alive.
-        They are slow to free, so freeing them is paced by the queue, too.
+        While the call to this method waits in the queue, it keeps the connection's TLS
+        buffers alive. These buffers are slow to free, and in this way the queue also
+        paces their freeing.
         """
         if self._aiohttp is not None:
             self._aiohttp.connection_lost(exc)

@@ -52,8 +52,8 @@ class Router:
 
     def __init__(self, mounts: Iterable[Mount]) -> None:
         self.routes = [FastRoute(r, m) for m in mounts for r in m.routes]
-        # By method and fixed prefix. The match function is None if the path has no
-        # parameters.
+        # The routes, by method and by the fixed prefix of their path. A route's match
+        # function is None if its path has no parameters.
         self._index: dict[str, dict[str, list[tuple[_Match | None, FastRoute]]]] = {
             method: {} for method in ("GET", "PUT", "POST", "PATCH", "DELETE")
         }

@@ -49,7 +49,10 @@ def kept_text(sent: str, name: str, max_length: int, warn: Warn) -> str:
 
 
 def kept_ends(sent: str, name: str, max_length: int, warn: Warn) -> str:
-    """Like ``kept_text``, but cut the middle: a stack trace may end with its error."""
+    """Like ``kept_text``, but cut out the middle of a long text.
+
+    The end is kept because a stack trace may end with its error.
+    """
     if len(sent) <= max_length:
         return kept_text(sent, name, max_length, warn)
     half = (max_length - len(_GAP)) // 2

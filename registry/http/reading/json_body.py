@@ -56,7 +56,7 @@ def optional_object(body: bytes) -> Fields:
 
 
 def _not_an_object(document: object) -> InvalidJson:
-    """Return the refusal of a body that is another JSON value."""
+    """Return the error for a body that is valid JSON, but not an object."""
     rule = f"the body must be a JSON object, not {kind_of(document)}"
     if isinstance(document, list) and len(document) == 1:
         rule += ": leave out the [ ] around it"
@@ -68,7 +68,8 @@ def _not_an_object(document: object) -> InvalidJson:
 def parse_json(body: bytes, first_line: int = 1) -> object:
     """Parse a body. Raises InvalidJson.
 
-    ``first_line`` is the number of the first line, if these bytes are part of a body.
+    If these bytes are only a part of a body, ``first_line`` is the line number at which
+    they begin.
     """
     try:
         document = orjson.loads(body)

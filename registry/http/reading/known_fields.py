@@ -23,8 +23,9 @@ class KnownFields:
         self._known = frozenset(field.name for field in table)
         aliases = {alias: field.name for field in table for alias in field.aliases}
         self._names = Names(self._known, aliases)
-        # Words that may mean one of our fields, but may also mean something else. They
-        # are not accepted as that field, and only cause a "did you mean" warning.
+        # Words that may mean one of our fields, but may also mean something else. Such
+        # a word is not accepted in place of the field. It only causes a "did you mean"
+        # warning.
         self._suggested = Names(self._known, other_words(table))
 
     def read[Parsed](
@@ -70,7 +71,8 @@ class KnownFields:
                 if nearest is not None:
                     unknown[name[:MAX_SHOWN_CHARS]] = nearest
         for shown, nearest in unknown.items():
-            # If the similar field was sent too, the unknown name is no typing error.
+            # If the client also sent the similar field, the unknown name is not a typo
+            # for it.
             if fields.get(nearest) is None:
                 warn(f"{path}{shown} is unknown: did you mean {path}{nearest}?")
         return fields, respelled

@@ -1,8 +1,8 @@
 """Bounds the memory of large bodies, however many clients send them at once.
 
-A body's Content-Length is reserved before the body is read, and until its request ends.
-So a body that was admitted is never refused halfway. aiohttp reads and discards a
-refused body, so that its client can read the response.
+Memory for the Content-Length is reserved before a body is read, and stays reserved
+until the request ends. So a body that was admitted is never refused halfway. aiohttp
+reads and discards a refused body, so that its client can read the response.
 """
 
 import asyncio
@@ -34,8 +34,8 @@ class LargeBodies:
     async def read(self, request: web.Request, max_bytes: int, too_large: str) -> bytes:
         """Read a body. Raises BodyTooLarge with the text ``too_large``, or Overloaded.
 
-        Unlike aiohttp's ``read``, this keeps no copy alive while the connection is
-        idle.
+        Unlike aiohttp's ``read``, this does not keep the body in memory while the
+        connection is idle.
         """
         announced_bytes = request.content_length or 0
         if announced_bytes > max_bytes:

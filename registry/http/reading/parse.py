@@ -20,8 +20,8 @@ from registry.wire.fields import STRING, Field
 
 # Where a request keeps its body, for the log of refusals.
 BODY = web.RequestKey("body", bytes)
-# The name, service_id and host of a request, set by handlers whose protocol has other
-# field names for them.
+# The name, service_id and host that a request is about. A handler sets this if its
+# protocol uses other field names for these values.
 SUBJECT = web.RequestKey("subject", dict[str, str])
 
 # Used only to recognize other spellings of these fields. Reports of calls send the

@@ -1,1 +1,1 @@
-"""Shares a replica's memory and the time of its event loop."""
+"""Divides a replica's memory, and the time of its event loop, among their users."""

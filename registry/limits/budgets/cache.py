@@ -11,8 +11,8 @@ from contextlib import contextmanager
 
 from registry.limits.budgets.memory_budget import CACHES, Evictable
 
-# An entry up to this size, such as a usual list of instances, is never refused because
-# memory is short.
+# A new entry up to this size, such as a usual list of instances, is always accepted,
+# even if memory is short.
 LARGE_BYTES = 2 * 1024**2
 
 
@@ -107,7 +107,7 @@ class Cache[K: Hashable, V](Evictable):
             pass
 
     def touch(self, key: K) -> None:
-        """Make an unused entry the newest one."""
+        """Make an entry the newest one. The entry must not be in use."""
         self._unused.move_to_end(key)
 
     def drop(self, key: K) -> None:
@@ -136,7 +136,7 @@ class Cache[K: Hashable, V](Evictable):
         try:
             yield value
         finally:
-            if self._values.get(key) is value:  # It may have been dropped meanwhile.
+            if self._values.get(key) is value:  # The entry may have been dropped.
                 self._users[key] -= 1
                 if not self._users[key]:
                     del self._users[key]

@@ -13,7 +13,8 @@ A user is a token's name, a ServiceAccount, or, without tokens, an IP address.
 
 from registry.state.catalog.limits import with_reserve
 
-# Above this share of a limit, `registry doctor` and an alert report what fills it.
+# Once the usage exceeds this fraction of a limit, `registry doctor` and an alert report
+# what fills the limit.
 WARNING_SHARE = 0.8
 
 

@@ -1,4 +1,4 @@
-"""Counts what each user holds of one replica's limit, for ``fair_share``."""
+"""Counts how much of a replica's limit each user holds, for ``fair_share``."""
 
 from collections import OrderedDict
 from itertools import islice

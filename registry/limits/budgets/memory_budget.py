@@ -33,14 +33,15 @@ USABLE_SHARE = 0.9
 # the alert does not flap.
 RELIEF_SHARE = 0.02
 ENDED_SHARE = 1 / 16
-# A process keeps much of the memory that it frees, and reuses it. So caches and traffic
-# metrics each get LEAST_SHARE of the memory limit, even if less memory seems to be
-# free. While memory is low, they each get LAST_SHARE.
+# A process keeps much of the memory that it frees, and reuses that memory, so more is
+# free than its size suggests. Therefore caches and traffic metrics each get LEAST_SHARE
+# of the memory limit, even if less memory seems to be free. While memory is low, they
+# each get LAST_SHARE.
 LEAST_SHARE, LAST_SHARE = 1 / 32, 1 / 64
 # The entries to evict in one step, which takes under a millisecond.
 EVICTED_AT_ONCE = 20
-# When traffic metrics exceed their limit, they are evicted down to this share of it.
-# Each eviction scans all service names, so it should be rare.
+# When traffic metrics exceed their limit, they are evicted down to this fraction of the
+# limit. Each eviction scans all service names, so it should be rare.
 FIGURES_LEFT = 0.9
 
 
@@ -70,7 +71,7 @@ class Worth(IntEnum):
     RUNNING = 2
     # Calls of the service have failed in the last minute.
     FAILING = 3
-    # A running release is judged by these traffic metrics.
+    # The verdict on a running canary release depends on these traffic metrics.
     RELEASING = 4
 
 
@@ -87,7 +88,7 @@ class Figures(Protocol):
         """An estimate of the memory that the traffic metrics take."""
 
     def names(self) -> list[str]:
-        """Return a copy of the services' names, oldest first."""
+        """Return a new list of the services' names, oldest first."""
 
     def forget(self, name: str) -> None:
         """Drop the traffic metrics of a service, if there are any."""

@@ -35,15 +35,15 @@ MAX_WOKEN = 32
 
 
 class Pacer:
-    """The time budget that all long jobs share in each turn of the loop.
+    """The time budget of all long jobs in each turn (iteration) of the loop.
 
     Invariant: ``_end_turn`` is scheduled while ``until_s`` is set.
     """
 
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
-        """``now_s`` must advance while a job runs, which the loop's clock might not."""
+        """``now_s`` must advance while a job runs; the loop's clock might not."""
         self.now_s = now_s
-        # When the budget of this turn ends; 0 before the budget has begun.
+        # When the budget of this loop iteration ends; 0 before the budget has begun.
         self.until_s = 0.0
         # The lanes by name. The lane that was served longest ago comes first.
         self.lanes: OrderedDict[str, Lane] = OrderedDict()
@@ -55,7 +55,7 @@ class Pacer:
         return self.lanes[name]
 
     def has_time(self) -> bool:
-        """Return True if a job may take another step in this turn."""
+        """True if a job may take another step in this iteration of the loop."""
         if self.until_s:
             return self.now_s() < self.until_s
         self._begin_turn()
@@ -97,7 +97,7 @@ class Lane:
         self.waiting[woken] = None
         try:
             await woken.wait()
-            while not self.has_time():  # The job keeps its place.
+            while not self.has_time():  # The job keeps its place in the lane.
                 woken.clear()
                 await woken.wait()
             self._pacer.lanes.move_to_end(self._name)

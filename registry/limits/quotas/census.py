@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from registry.state.keys.store import common_prefix
 
 # The names under a prefix are grouped by the part that follows the prefix. They form
-# one family if none of these groups has this share of their total weight.
+# one family if none of these groups weighs at least this fraction of all the groups
+# together.
 STANDS_OUT = 0.1
 # A name is split into at most this many parts; the last part holds the rest.
 MAX_PARTS = 12
@@ -24,7 +25,7 @@ MAX_PARTS = 12
 _PARTS = re.compile(r"[^-_./:@ ]*[-_./:@ ]|.+", re.DOTALL)
 _HAS_DIGIT = re.compile(r"\d").search
 
-# The parts of a name, and its weight.
+# A name split into its parts, and the weight of that name.
 _Named = tuple[list[str], float]
 # Whether a part has a digit, and whether it is a folder.
 _Shape = tuple[bool, bool]
@@ -46,7 +47,8 @@ class Census:
         for name, weight in names:
             weights[name] += weight
         self._single: dict[str, Family] = {}
-        # The families of several names, by their prefix and the shape of the next part.
+        # The families that have several names. They are indexed by their prefix, and by
+        # the shape of the part that follows the prefix.
         self._groups: dict[tuple[str, _Shape], Family] = {}
         # The prefixes that have enough weight to stand out, and so belong to no group.
         self._apart: set[str] = set()
@@ -69,7 +71,10 @@ class Census:
         return self._single.get(name)
 
     def _split(self, prefix: str, depth: int, names: list[_Named]) -> None:
-        """All ``names`` begin with ``prefix``, which has ``depth`` parts."""
+        """Sort ``names`` into families.
+
+        All of them begin with ``prefix``, which has ``depth`` parts.
+        """
         by_shape: dict[_Shape, dict[str, list[_Named]]] = defaultdict(dict)
         for parts, weight in names:
             if len(parts) == depth or len(names) == 1:

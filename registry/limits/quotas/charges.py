@@ -9,8 +9,8 @@ instances only replace old ones is not charged for an earlier leak.
 
 from collections import Counter
 
-# The maximum number of users whose charges are tracked. Beyond it, the smallest settled
-# charges are dropped, and new users are not charged.
+# The maximum number of users whose charges are tracked. Beyond it, ``settle`` drops the
+# smallest charges, and new users are not charged.
 MAX_USERS = 1_000
 
 
@@ -28,7 +28,7 @@ class Charges:
 
     @property
     def given(self) -> float:
-        """An upper bound on the reserve granted by this replica and still in use."""
+        """An upper bound on the reserve that this replica granted and users hold."""
         return self._settled_sum + self._recent_sum
 
     def add(self, user: str, amount: int) -> None:
@@ -55,7 +55,7 @@ class Charges:
         return settled * self._settled.get(user, 0.0) + recent * self._recent[user]
 
     def settle(self, excess: int) -> None:
-        """Drop the charges that no longer count. The rest stop being recent."""
+        """Drop the charges that no longer count, and mark the others as settled."""
         users = {*self._settled, *self._recent}
         charges = [(self.of(user, excess), user) for user in users]
         settled, recent = self._still_taken(excess)

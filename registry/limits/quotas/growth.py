@@ -34,9 +34,9 @@ LOWEST_MARKED = 10
 # interval. If the usage dips for less than this interval, as in a rollout that stops
 # all instances first, no mark changes.
 STEADY_S = 600.0
-# When names are grouped into families, new names weigh NEW_FACTOR times as much, so
-# that a small leak stands out. At least the newest LEAST_NAMES names get this factor.
-# If fewer names got it, each of them would stand out as a family of its own.
+# When names are grouped into families, new names get NEW_FACTOR times the weight of old
+# names, so that a small leak stands out. At least the newest LEAST_NAMES names get this
+# factor. If fewer names got it, each of them would stand out as a family of its own.
 NEW_FACTOR, LEAST_NAMES = 5, 20
 
 
@@ -78,8 +78,8 @@ class Families:
         for family, weight in has.items():
             gained = min(written[family], weight - had[family])
             if (root := roots.get(family)) and family.name.startswith(root.name):
-                # Count at most the net gain of all names with the same first part,
-                # because `shop-green` may have replaced `shop-blue`.
+                # Cap the family's gain at the net gain of all names that have the same
+                # first part, because `shop-green` may have replaced `shop-blue`.
                 gained = min(gained, root_has[root] - root_had[root])
             # If a family only replaces its entries, two samples of it still differ by
             # sampling noise. Ignore a gain of that size.
@@ -131,7 +131,7 @@ class Marks:
         self._by_level = {n: marks[n] for n in marks if n >= level - LEVELS_BACK}
 
     def families(self) -> Families:
-        """Return what has grown. This takes some milliseconds."""
+        """Return the growth of each family. This takes some milliseconds."""
         self.follow()
         now = self._measure.sample()
         before = self._by_level.get(self._level - LEVELS_BACK, now)

@@ -104,7 +104,8 @@ def state_bytes(catalog: Catalog, keys: Store, locks: Store) -> int:
 def quota_bytes(limit_bytes: int) -> int:
     """Return the limit on ``state_bytes`` for a replica with this memory limit.
 
-    The state can exceed it by the reserve for light users.
+    The state can exceed the returned limit by the reserve, which is kept for light
+    users.
 
     >>> [quota_bytes(mib * MIB) // MIB for mib in (64, 128, 256, 512, 1024)]
     [8, 16, 85, 256, 597]
@@ -124,7 +125,7 @@ def past_bytes(catalog: Catalog) -> dict[Past, int]:
 
 
 def room_for_past_bytes(quota: int, used_bytes: int) -> int:
-    """Return the memory for historical records, if the state takes ``used_bytes``.
+    """Return the memory left for historical records by a state of ``used_bytes``.
 
     A tenth of the unused quota stays free, because records that are replaced all the
     time fragment the heap. If historical records could use all of the unused quota,

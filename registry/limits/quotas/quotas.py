@@ -32,9 +32,9 @@ from registry.state.locks.machine import LocksMachine
 from registry.wire.limits import LEAK_SHARE, LimitUse
 
 CENSUS_EACH_S = 5.0
-# A write's weight is compared with the weight of the heaviest write. That second weight
-# is raised to at least this value. Otherwise, if no family of names stands out, the
-# first user of the reserve would be the heaviest, and be refused.
+# A write's weight is compared with the weight of the heaviest write, or with this value
+# if that is higher. Without this minimum, if no family of names stands out, the first
+# user of the reserve would be the heaviest, and be refused.
 LEAST_HEAVIEST_SHARE = 0.25
 _MAX_SHOWN_CHARS = 100
 _ORDER = (
@@ -51,9 +51,9 @@ RECORD_BYTES, PER_LOGGED_BYTE = 1_000, 4
 # an entry that existed before.
 RETURNS_SHARE = 0.75
 # The state can be far beyond the limit through no fault of this replica, if the state
-# is older than the limit or the limit was lowered. This replica may then still grant
-# its own share of a reserve. That share assumes that this many replicas divide the
-# reserve.
+# is older than the limit or the limit was lowered. Even then, this replica may grant
+# its own part of the reserve. To calculate that part, assume that the reserve is
+# divided among this many replicas.
 SHARING_REPLICAS = 3
 _FREQUENT_WRITE_LIMITS = (
     Limit.MEMORY, Limit.REGISTRATIONS, Limit.SERVICES, Limit.REGISTRATION_BYTES,
@@ -138,11 +138,11 @@ class Quotas:
         self._pending_bytes = 0
 
     def add_source(self, source: Callable[[], Iterable[LimitUse]]) -> None:
-        """Add a function that reports more limits for ``uses``, such as connections."""
+        """Add a source of further limits for ``uses``, such as connection limits."""
         self._sources.append(source)
 
     def follow_growth(self) -> None:
-        """Sample the limits if due. Call this every few seconds.
+        """Sample each limit whose sample is due. Call this every few seconds.
 
         The samples later show what has filled a limit.
         """

@@ -1,4 +1,4 @@
-"""The replicated state's shared limits: their size, usage and what fills them."""
+"""The limits on the replicated state: their size, their usage and what fills them."""
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass

@@ -8,9 +8,9 @@ from registry.loadtest.connection import Connection, Failed, Target
 from registry.wire.cluster import Cluster
 from registry.wire.leaks import Limits
 
-# Stop the run when a replica has used this fraction of one of its limits. That stays
-# below the 80 % at which `registry doctor` and the alerts warn, even though the load
-# can grow by a tenth in one second.
+# Stop the run when a replica has used this fraction of one of its limits. The usage
+# then stays below the 80 % at which `registry doctor` and the alerts warn, even though
+# the load can grow by a tenth in one second.
 MAX_SHARE = 0.7
 TIMEOUT_S = 2.0
 _WATCHED_LIMITS = (

@@ -3,13 +3,13 @@
 from msgspec import Struct
 
 MAX_INSTANCES = 125_000
-# A caller watches CALLED services. Each of its reports has CALLS calls to each instance
-# of these services.
+# A simulated caller watches CALLED services. In each of its reports, it claims CALLS
+# calls to each instance of these services.
 CALLED, CALLS = 5, 2
 
 
 class Mix(Struct, frozen=True):
-    """What each instance does. The percentages are of all instances."""
+    """What the simulated instances do. Each percentage refers to all instances."""
 
     ttl_seconds: float = 30.0
     lookups_per_second: float = 0.2
@@ -28,7 +28,7 @@ class Share(Struct, frozen=True):
     run_id: str
     port: int
     # For health checks: the host at which the replicas reach this process, and the
-    # address on which it listens.
+    # address on which this process listens.
     check_host: str
     listen_host: str
     process: int

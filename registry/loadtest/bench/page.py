@@ -49,7 +49,7 @@ def step_row(step: Period) -> dict[str, str]:
 
 
 def page(result: Result, described: str) -> str:
-    """Return the page. ``described`` is a description of the workload."""
+    """Return the HTML page. ``described`` is a description of the workload."""
     points = result.timeline
     sizes = {"instances": [(one.at_seconds, one.instances) for one in points]}
     cpu = {"CPU": [(one.at_seconds, one.generator_cpu_pct) for one in points]}

@@ -81,7 +81,10 @@ class Platform:
         self._size = max(self._size, size)
 
     async def stop(self) -> int:
-        """Stop the load, then deregister the instances. Return how many remain."""
+        """Stop the load and deregister the instances.
+
+        Return how many instances could not be deregistered.
+        """
 
         async def remove(connection: Connection, instance: _Instance) -> None:
             await instance.stop()
@@ -167,8 +170,8 @@ class _Instance:
             if series is not Series.LOOKUPS:
                 # A replica may delay its response to a write. A real client would not
                 # queue a lookup behind that write, but would open another connection.
-                # So the time that a request waits for an earlier write does not count
-                # as latency.
+                # So if a request has to wait for an earlier write, that wait does not
+                # count as latency.
                 free_s = time.monotonic()
 
     async def _timed(
@@ -257,7 +260,7 @@ class _Instance:
 
 
 def _counts_of(called: list[_Instance]) -> list[reporter.Counts]:
-    """Build a report of successful calls with the client library's own code."""
+    """Use the client library's own code to build a report of successful calls."""
     tally, first = reporter.Tally(), reporter.FirstTry("ok", status=200)
     for one in called * CALLS:
         address, took_s = host_port(one.host, one.port), random.uniform(0.005, 0.015)

@@ -8,8 +8,8 @@ from registry.loadtest.bench.mix import Mix
 from registry.loadtest.bench.tally import OF_CLUSTER, Series, Tally
 from registry.loadtest.connection import OWN_CAUSES
 
-# The p99 latency limit for everything except lookups. If --p99-ms, the limit for
-# lookups, is higher than this, it applies to everything.
+# The p99 latency limit for everything except lookups. --p99-ms sets the limit for
+# lookups. If --p99-ms is higher than this value, --p99-ms applies to everything.
 OTHER_P99_MS = 1_000.0
 BUSY_PCT = 85.0
 # Abort the run at once if, within one second, more than FAILING_SHARE of the requests
@@ -17,7 +17,7 @@ BUSY_PCT = 85.0
 FAILING_SHARE, SLOW_PERCENTILE = 0.01, 90
 
 # Why a run ended. "size" means that the run reached the requested number of instances
-# without missing a limit.
+# without exceeding a limit.
 Limit = Literal["size", "cluster", "quota", "token", "generator", "interrupted"]
 # A run that ended for one of these reasons says nothing about the cluster's capacity.
 UNKNOWN: tuple[Limit, ...] = ("token", "generator", "interrupted")

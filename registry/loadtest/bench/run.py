@@ -26,7 +26,7 @@ from registry.wire.cluster import Cluster
 
 # LEAST_ADDED and MOST_ADDED bound the number of instances that are started per second.
 # That number is also capped at the larger of FEW and a tenth of the current instances.
-# So the load cannot grow much between two checks of the guard, which runs once a
+# So the load cannot grow much between two checks by the ``Guard``, which runs once a
 # second.
 LEAST_ADDED, FEW, MOST_ADDED = 5, 50, 300
 # The ramp-up rate is halved if the p90 latency of registrations exceeds this value.
@@ -36,7 +36,7 @@ _ROUND = (10, 12, 15, 20, 25, 30, 40, 50, 60, 80)
 
 
 class Plan(Struct, frozen=True):
-    """The parameters of a run. Each of the ``sizes`` is held for ``seconds``."""
+    """The parameters of a run. It stays at each of the ``sizes`` for ``seconds``."""
 
     mix: Mix
     sizes: Sequence[int]
@@ -54,9 +54,9 @@ class _Listed(Struct):
 
 
 def steps(first: int, last: int) -> Iterator[int]:
-    """Yield round sizes from ``first`` to ``last``.
+    """Yield instance counts from ``first`` to ``last``, in round numbers.
 
-    Below 10,000, the sizes are at least 50 % apart.
+    Below 10,000, the counts are at least 50 % apart.
 
     >>> list(steps(2_000, 22_000))
     [2000, 3000, 5000, 8000, 10000, 12000, 15000, 20000, 22000]
@@ -74,9 +74,9 @@ def steps(first: int, last: int) -> Iterator[int]:
 def next_growth(added: int, size: int, second: Tally) -> int:
     """Return how many instances to start in the next second.
 
-    The rate adapts to the latency of registrations, because a TLS handshake costs as
-    much as minutes of an instance's requests. At a fixed rate, the run would measure
-    how fast instances can start, not how many the cluster can carry.
+    The rate adapts to the latency of registrations, because one TLS handshake costs the
+    same as several minutes of an instance's requests. At a fixed rate, the run would
+    measure how fast instances can start, not how many the cluster can carry.
     """
     is_quick = second.percentile(Series.REGISTRATIONS, 90) <= QUICK_START_MS
     wanted = added + LEAST_ADDED if is_quick else added // 2
@@ -100,9 +100,9 @@ class Bench:
         self._size, self._added = 0, LEAST_ADDED
         self._began_s = self._ticked_s = self._point_s = time.monotonic()
         self._point = Tally()
-        # The generator's own scheduling delays in each of the last three seconds. They
-        # are kept because a pause of the generator also slows requests that finish in
-        # later seconds.
+        # The generator's own scheduling delays in each of the last three seconds.
+        # Earlier seconds are kept because a pause of the generator also slows requests
+        # that finish in later seconds.
         self._delays = deque[Tally](maxlen=3)
 
     async def run(self) -> Result:

@@ -47,7 +47,10 @@ class Worker:
 
     @classmethod
     async def start(cls, command: Sequence[str], share: Share) -> Worker:
-        """Start ``MODULE`` in its own session, so Ctrl-C cannot skip its cleanup."""
+        """Start ``MODULE`` in a new process session.
+
+        That way, Ctrl-C cannot make the worker skip its cleanup.
+        """
         process = await asyncio.create_subprocess_exec(
             *command,
             stdin=asyncio.subprocess.PIPE,

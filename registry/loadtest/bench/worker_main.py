@@ -18,7 +18,7 @@ from registry.loadtest.connection import Target
 from registry.support.private_apis.uvloop_repair import RepairedUvloop
 
 LOOK_S = 0.01
-# If the hard limit of open files is infinite, macOS allows this many.
+# The number of open files that macOS allows if the hard limit is infinite.
 _MACOS_FILES = 10_240
 
 
@@ -40,8 +40,8 @@ async def _work() -> int:
                 platform.tally.record(Series.CPU, 100 * busy)
             cpu_s, at_s = time.process_time(), time.monotonic()
             # Record our own delay now. After a pause of this process, slow responses
-            # and this message may be handled before the meter's timer fires, and the
-            # cluster would get the blame.
+            # and the parent's current message may be handled before the meter's timer
+            # fires, and the cluster would get the blame.
             meter.look()
             platform.target.logins = order.logins
             tally, platform.tally = platform.tally, Tally()
@@ -66,8 +66,8 @@ class _DelayMeter:
 
     def look(self) -> None:
         # After this process was paused, record a delay for every timer tick that it
-        # missed. The delays are then comparable with the latencies, which also count
-        # every delayed request.
+        # missed. That makes the delays comparable with the latencies, because a pause
+        # also adds one latency for each request that it delays.
         while (late_s := time.monotonic() - self._due_s) >= 0:
             self._platform.tally.record(Series.DELAY, 1_000 * late_s)
             self._due_s += LOOK_S

@@ -37,14 +37,14 @@ LEASES, LEASE_TTL_S, LONGEST_PAUSE_S = 10, 10.0, 8.0
 # The timeout of a lookup at one address. The lookup then tries the next address, as a
 # client library does.
 LOOKUP_TIMEOUT_S = 2.0
-# This often, a client goes back to its original address, in case that replica has
+# At this interval, a client goes back to its original address, in case that replica has
 # recovered.
 RETURN_S = 2.0
 RETRY_S = 0.2
 # HTTP statuses that no fault of a replica can explain. They end the drill.
 _FATAL = (403, 429, 507)
-# The error text for an unknown registration. It includes the error code, as an ingress
-# without endpoints may also send a 404.
+# The error text for an unknown registration. The text includes the error code, because
+# a bare 404 may also come from an ingress without endpoints.
 _UNKNOWN_ID = f"404 {UnknownServiceId.code}"
 
 
@@ -125,7 +125,7 @@ class Clients:
         return has_read
 
     async def remove(self) -> bool:
-        """Remove all instances. False if some may be left."""
+        """Remove all of the drill's instances. Return False if some may be left."""
         ids: list[str] = []
 
         async def find(connection: Connection, service: str) -> None:

@@ -17,14 +17,14 @@ from registry.wire.cluster import LEADER_SILENT, Cluster
 QUIET_S = 3.0
 # How long to wait for further signs of trouble if a replica has lost the leadership,
 # but has not become unavailable yet. A stopping leader first hands over the leadership,
-# and then looks healthy while its clients leave. systemd and Kubernetes give it this
-# long to stop.
+# and then looks healthy while its clients leave. The value is the time that systemd and
+# Kubernetes give a process to stop.
 STOP_S = 30.0
 # A member counts as away after this much silence. Followers send each other a message
 # every second.
 SILENT_MS = 3_000
-# Effects on clients up to this long before the first sign of trouble also count towards
-# the fault.
+# Effects on clients also count towards a fault if they happened at most this long
+# before the fault's first sign.
 BEFORE_S = 1.0
 MAX_SIGNS = 5
 _NOT_BACK = {LEADER_SILENT, "lagging", "joining"}
@@ -57,7 +57,8 @@ class Faults:
         self.status = first
         self.ended: list[Fault] = []
         self.current: Fault | None = None
-        # The effects of the whole drill, also outside of faults.
+        # The effects on clients during the whole drill, including the time between
+        # faults.
         self.overall = Fault(0.0, [])
         self.last_sign = ""
         self._recent: deque[tuple[float, Effect, float]] = deque()
@@ -106,7 +107,7 @@ class Faults:
         self._applied = {one.node_id: one.index or 0 for one in status.members}
 
     def end(self, now_s: float) -> Fault | None:
-        """End the current fault, and return it, if all replicas are back."""
+        """If all replicas are back, end the current fault and return it."""
         fault, applied = self.current, min(self._applied.values(), default=0)
         quiet_s = QUIET_S if self._replaced <= self._away else STOP_S
         if not fault or now_s < self._sign_s + quiet_s or applied < self._sign_index:

@@ -80,7 +80,11 @@ class Writes:
                 self._note(number, "removal", is_missed=number in removed)
 
     def missed(self, *, is_lost: bool) -> list[tuple[int, str]]:
-        """Return the lost writes if ``is_lost``, else those that stale reads missed."""
+        """Return the writes that reads have missed.
+
+        With ``is_lost``, return the lost writes. Otherwise return the writes that only
+        stale reads have missed.
+        """
         return [write for write, lost in self._missed.items() if lost == is_lost]
 
     def _note(self, number: int, kind: str, *, is_missed: bool) -> None:
@@ -102,7 +106,8 @@ class Leases:
             one: deque[tuple[int, float]](maxlen=KEPT_RENEWALS) for one in ids
         }
         self._judged: set[tuple[str, int]] = set()
-        # Early expiries: the id, and an upper bound on the time since its renewal.
+        # The leases that expired too early. Each item has the service id, and an upper
+        # bound on the time between the last renewal and the expiry.
         self.early: list[tuple[str, float]] = []
         self.lost: list[str] = []
         self.renewals = 0

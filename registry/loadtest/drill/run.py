@@ -1,4 +1,4 @@
-"""One drill: cause or await faults, one at a time, and then give the verdict."""
+"""One drill: causes or awaits faults, one at a time, and then judges the cluster."""
 
 import asyncio
 import re
@@ -17,7 +17,7 @@ from registry.wire.cluster import Cluster
 # The clients run this long before the first fault, so that there are writes to lose.
 WARM_UP_S = 2.0
 # After the user's fault command has exited, the drill must see a fault within this
-# time. Otherwise it gives no verdict.
+# time. Otherwise the drill's result is "inconclusive".
 SHOWS_S = 30.0
 LOOK_S = 0.1
 MAX_EXAMPLES = 10
@@ -31,8 +31,8 @@ class Plan(Struct, frozen=True):
     prefix: str
     faults: float
     seconds: float
-    # The timeout for ``command``, which causes a fault. After the command, the replicas
-    # get this long again to recover.
+    # The timeout for ``command``, the user's command that causes a fault. After the
+    # command, the replicas get the same amount of time to recover.
     patience_s: float
     command: Sequence[str] = ()
 
@@ -64,7 +64,10 @@ class Inconclusive(Exception):
 
 
 class Drill:
-    """Runs a plan. Calls ``begun`` before the first fault, and ``show`` after each."""
+    """Runs a plan.
+
+    It calls ``begun`` before the first fault, and ``show`` after each fault.
+    """
 
     def __init__(
         self,

@@ -34,8 +34,8 @@ RETRY_S = 0.25
 DEADLINE_S = 1.0
 # The most sessions and lock-delays that one command ends.
 MAX_ITEMS = 200
-# No more sessions are added to a command once it frees this many keys. Applying it
-# takes 10 to 20 µs per key.
+# No more sessions are added to a command once the command frees this many keys.
+# Applying the command takes 10 to 20 µs per key.
 ENOUGH_KEYS = 1_000
 
 log = structlog.get_logger()
@@ -45,7 +45,7 @@ LastRenewals = tuple[tuple[str, int], ...]
 
 
 def is_intact(catalog: Catalog, tie: Tie) -> bool:
-    """True while the registration or check that a session is tied to is healthy."""
+    """True while ``tie``, a session's registration or check, is healthy."""
     if tie.listed_in:
         return catalog.lists(tie.listed_in, tie.service_id)
     lease = catalog.lease(tie.service_id)
@@ -151,7 +151,7 @@ class SessionExpiry(Listener, KeysListener):
             self._reset(is_leading=False)
 
     def _enter(self, session_id: str, not_before_s: float = float("-inf")) -> None:
-        """Schedule the end of a session or its lock-delay, and index its instances."""
+        """Schedule the end of a session or lock-delay, and update ``_tied``."""
         for key in self._instances.pop(session_id, ()):
             del self._tied[key][session_id]
             if not self._tied[key]:

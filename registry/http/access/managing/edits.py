@@ -15,13 +15,14 @@ from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
 from registry.support.wording.enumerations import listed
 from registry.support.wording.redaction import redact
 
-# The limits on the number and total size of the entries with one token name. They must
-# all fit into one log command.
+# The limits on the number and total size of the entries that have the same token name.
+# All those entries must fit into one log command.
 MAX_ENTRIES, MAX_NAME_BYTES = 200, 120_000
-# The size limit of one entry. During a rotation the entry exists twice, and both copies
-# must fit into ``MAX_NAME_BYTES``.
+# The size limit of one entry. During a rotation the entry exists twice, with the old
+# and the new secret, and both must fit into ``MAX_NAME_BYTES``.
 MAX_ENTRY_BYTES = 50_000
-# The size limit of an entry without its permissions, which is what a tombstone keeps.
+# The size limit of an entry without its permissions. A tombstone keeps that part of the
+# entry.
 MAX_IDENTITY_BYTES = 1_000
 _IDENTIFYING = (
     "name", "sha256", "certificate", "service_account", "subject", "group", "issuer",
@@ -69,7 +70,10 @@ def with_lifetime(token: StoredToken, life_ms: int, now_ms: int) -> StoredToken:
 
 
 def created(present: Entries, new: StoredToken) -> Entries:
-    """Return the entries after a create. Raises TokenConflict if the name is taken."""
+    """Return the entries after creating a token.
+
+    Raises TokenConflict if the token's name is taken.
+    """
     for one in present:
         has_ended = one.replaced_ms or one.has_expired(new.created_ms)
         if has_ended or (one.entry, one.life_ms) != (new.entry, new.life_ms):
@@ -88,7 +92,8 @@ def changed(
 ) -> StoredToken:
     """Replace the given permissions of a token, and optionally its lifetime.
 
-    If a rotation has replaced the token's secret, its lifetime can only be shortened.
+    If a rotation has replaced the token's secret, the lifetime of that old secret can
+    only be shortened.
     """
     token = replace(token, entry=replace(token.entry, **permissions))
     if life_ms is not None and not token.replaced_ms:

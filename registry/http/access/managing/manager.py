@@ -54,7 +54,8 @@ from registry.wire.versions import feature_is_off
 
 MAX_TRIES = 5
 MAX_AUTHOR_CHARS = 200
-# How many names an import or a cleanup writes concurrently.
+# When tokens are imported or expired tokens are removed, this many token names are
+# written concurrently.
 AT_ONCE = 100
 
 
@@ -154,7 +155,7 @@ class TokenManager:
     async def remove(
         self, by: Author, name: str, *, keep_newest: bool = False, entry_id: str = ""
     ) -> TokenWritten:
-        """Remove entries of a name. Raises UnknownTokenName.
+        """Remove entries that have this token name. Raises UnknownTokenName.
 
         Repeating the call checks again whether all members have applied the removal.
         """
@@ -181,7 +182,7 @@ class TokenManager:
     ) -> TokensImported:
         """Import entries of a tokens file.
 
-        All entries of a name must be in one call.
+        All entries that have the same token name must be passed in the same call.
         """
         await self._begin(by)
         if entries:
@@ -284,7 +285,7 @@ class TokenManager:
     async def _edit(
         self, by: Author, name: str, edit: Callable[[Entries], Entries]
     ) -> int:
-        """Replace a name's entries. Return the number of removed entries.
+        """Replace the entries of a token name. Return how many were removed.
 
         If the edit conflicts with another write, it is retried. This replica has
         applied the other write by then, so the retry needs no read barrier.

@@ -17,16 +17,18 @@ from registry.state.catalog.tokens.store import COUNTED_SINCE_MS, RESTORED
 from registry.wire.times import Time, time_of
 from registry.wire.tokens import Token, TokenList
 
-# How long a member may take to apply a write, and how long to answer a query.
+# APPLY_S is how long a member may take to apply a write. ANSWER_S is how long it may
+# take to answer a query.
 APPLY_S, ANSWER_S = 1.0, 1.5
 MAX_NAMES = 10
-# A page ends with the entry that takes the page over this size.
+# The size limit of one page of the token list. The entry that exceeds the limit is the
+# page's last.
 MAX_PAGE_BYTES = 128 * 1024
 _CONFIRM, _LIST = "tokens.confirm", "tokens.list"
 
 
 class Concerned(Struct, frozen=True):
-    """Selects the entries of a token name, current or removed, that a write affects."""
+    """Selects the current or removed token entries that a write affects."""
 
     name: str
     # If set, select only the entry with this id.
@@ -51,8 +53,8 @@ class Confirmation(Struct):
     has_applied: bool
     has_file: bool
     allows_cluster_tokens: bool
-    # The token names that the member's tokens file gives to the clients of the entries
-    # that the write affects.
+    # The write affects certain entries. If the member's tokens file also admits the
+    # clients of those entries, these are their token names in that file.
     names: list[str]
 
 
@@ -104,11 +106,11 @@ class TokenSurvey:
         return sorted(names)[:MAX_NAMES]
 
     async def page(self, wanted: TokenPageQuery) -> TokenList:
-        """Return one page of the cluster's tokens, merged with the members' files.
+        """Return one page of the token list, from the cluster and the members' files.
 
-        The cluster and each file supply one sorted page. Some of these sources have
-        more entries after their page. The merged page ends where the first of those
-        pages ends, so that no entry is skipped.
+        The cluster and each tokens file supply one sorted page. A source may have more
+        entries after its page. So that none of them is skipped, the merged page ends at
+        the earliest point where such a source's page ends.
         """
         answers = await self._ask(_LIST, wanted, _Page)
         files = {member: page for member, page in answers.items() if page}
@@ -139,7 +141,7 @@ class TokenSurvey:
         )
 
     def shown(self, token: StoredToken | TokenEntry) -> Token:
-        """Describe an entry of the cluster, or of the file."""
+        """Describe a token entry from the cluster or from the tokens file."""
         fields = msgspec.structs.asdict(entry := _entry(token))
         del fields["sha256"]
         row = Token(id=entry.id, source="file", **fields)
@@ -193,7 +195,8 @@ class TokenSurvey:
     ) -> set[str]:
         """Return the names of the tokens that also match these entries' accounts.
 
-        A token counts only if its pattern covers a whole pattern of an entry.
+        A token counts only if it matches every account that one of an entry's patterns
+        matches.
         """
         names: set[str] = set()
         async for entry in self._lane.paced(entries):
