@@ -17,6 +17,7 @@ constantly, and each reference cycle of a long-lived connection would become a l
 import asyncio
 import gc
 from collections.abc import Callable
+from types import FunctionType
 
 GROWTH_PERCENT = 10
 # A freeze happens when the catalog has grown by GROWTH_PERCENT. The required growth is
@@ -38,9 +39,21 @@ def tune() -> None:
     Call this before the catalog is read, because 100,000 instances would add 40 ms to
     the collection.
     """
+    _drop_annotations()
     gc.collect()
     gc.freeze()
     gc.set_threshold(*THRESHOLDS)
+
+
+def _drop_annotations() -> None:
+    """Free the type annotations of all functions, which take 8 MB.
+
+    Python keeps a second function for each annotated one, to compute its annotations on
+    demand. A replica never asks for them. Classes keep theirs, which msgspec needs.
+    """
+    for found in gc.get_objects():
+        if type(found) is FunctionType:
+            found.__annotate__ = None
 
 
 def _freeze() -> None:

@@ -65,6 +65,10 @@ class Slowdowns(Listener):
     def counted(self, command: NoteTraffic) -> None:
         for counts in command.items:
             pace = self._paces.pop(counts.key, None)
+            if pace is None and self._traffic.usual.of(counts.key[0]) is None:
+                # There is nothing to compare with yet. Keeping no entry also saves the
+                # memory for short-lived services, which the budget could not evict.
+                continue
             if pace is None or command.at_ms - pace.at_ms > KEPT_MS:
                 pace = _Pace(command.at_ms)
             self._paces[counts.key] = pace

@@ -1,5 +1,10 @@
 """When the growing catalog is taken out of garbage collections."""
 
+import subprocess
+import sys
+
+import pytest
+
 from registry.node.garbage import LEAST_GROWTH, MAX_GROWTH, Freezer
 
 
@@ -41,3 +46,20 @@ def test_small_catalog_is_not_frozen() -> None:
 
 def test_waves_are_frozen_only_once() -> None:
     assert Growing().becomes(*[1_100, 0] * 20, 2_100) == [1_100, 2_100]
+
+
+@pytest.mark.slow
+def test_functions_lose_their_annotations_but_structs_keep_theirs() -> None:
+    program = """
+import msgspec
+from registry.node import garbage
+class Point(msgspec.Struct):
+    x: int
+def double(x: int) -> int: ...
+garbage.tune()
+print(double.__annotations__, msgspec.json.decode('{"x": 1}', type=Point))
+print(Point.__annotations__)
+"""
+    shown = subprocess.check_output([sys.executable, "-c", program], text=True)
+
+    assert shown.splitlines() == ["{} Point(x=1)", "{'x': <class 'int'>}"]

@@ -132,3 +132,13 @@ async def test_slow_services_have_series_even_without_details():
     assert found['registry_service_slow{service_name="shop"}'] == 1
     assert found['registry_service_likely_cause{service_name="shop",cause="stock"}']
     assert not [name for name in found if '"web"' in name]
+
+
+def test_short_lived_services_take_no_memory_here():
+    pairs = [f"web>job-{n}" for n in range(50)]
+    platform = Paced("web>shop", *pairs)
+
+    platform.run(10, dict.fromkeys(pairs, (15,)))
+    platform.run(60, {"web>shop": [15] * 20})
+
+    assert [key[0] for key in platform.versions.slowdowns._paces] == ["shop"]
