@@ -56,7 +56,10 @@ class WatchedFiles:
                 self._take(marks)
 
     def read_now(self) -> None:
-        """Like ``look``, but do not wait for a change to settle."""
+        """Like ``look``, but do not wait for a change to settle.
+
+        The caller must know that the files are completely written.
+        """
         with self._lock:
             self._last = self._look()
             self._take(self._last)

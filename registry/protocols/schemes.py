@@ -90,7 +90,7 @@ def _is_eurekas_secure_port(one: Registration) -> bool:
 def _own_checks(one: Registration) -> Iterator[Check]:
     """Yield the checks that probe the instance's registered host and port.
 
-    A lenient check is left out, because it is only a guess.
+    A lenient check is left out, because it might never pass.
     """
     if one.check and not one.check.is_lenient:
         yield one.check

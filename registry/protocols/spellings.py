@@ -25,7 +25,8 @@ def absent(
 def vanished_as(catalog: Catalog, name: str, claim: str = SPELLING) -> list[str]:
     """Return the services with this name that have no listed instance now.
 
-    The name is compared case-insensitively.
+    The name is compared case-insensitively. Services that are blocked from the name are
+    left out.
     """
     spelled, seniors_of = catalog.outages.spelled(name), catalog.claims.seniors_of
     return [one for one in spelled if not (seniors_of(one) or seniors_of(one, claim))]

@@ -131,7 +131,10 @@ async def with_secrets(
     warn: Warn,
     deadline_s: float,
 ) -> RegistrationRequest:
-    """Replace each `(hidden)` in a registration's checks with the stored secret."""
+    """Replace each `(hidden)` in a registration's checks with the stored secret.
+
+    A check without a stored secret for its target becomes a TCP check of its port.
+    """
     formers = await current_formers(sent, context, permissions, deadline_s)
     return hidden_values.restored(sent, formers, warn)
 
@@ -144,7 +147,8 @@ async def current_formers(
 ) -> list[Registration]:
     """Return the stored registrations that ``sent`` may be based on.
 
-    This catches up with the cluster first.
+    This catches up with the cluster first, because the client may have read the
+    registration at a replica that is ahead of this one.
     """
     await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
     return hidden_values.formers_of(sent, context.catalog, permissions.covers)

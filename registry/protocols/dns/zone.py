@@ -287,7 +287,8 @@ class Zone:
         """Resolve the labels in front of ``.service`` to instances.
 
         Service names and tags may contain dots, so the labels can be split in several
-        ways. The longest service name that matches wins.
+        ways. The longest service name that matches wins, unless that service is blocked
+        from the DNS name.
         """
         whole, have_claim = ".".join(labels), self._services.have_claim
         names = self._spellings(whole, sources, link)

@@ -21,9 +21,10 @@ class EurekaStatus(StrEnum):
 
 
 class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """What a Eureka client sent about its instance. Callers see no secrets.
+    """What a Eureka client sent about its instance.
 
-    The metadata and the lease are stored in the registration's own fields.
+    Callers get these values back, except for the secrets in them. The metadata and the
+    lease are stored in the registration's own fields.
     """
 
     # The application's name, in upper case.

@@ -84,8 +84,8 @@ class Terms(msgspec.Struct, frozen=True, gc=False):
     rules: SchemaRules = rules_of(commands.SCHEMA)
     # Whether the client may end the registrations of other services.
     may_replace: bool = True
-    # The stored checks of this instance. A client can keep the checks' current results
-    # by sending those results back in `checks`.
+    # The stored checks of this instance. If a client has read a check's result and
+    # sends it back in `checks`, that result stands for the stored check.
     stored_checks: tuple[NamedCheck, ...] = ()
 
 
@@ -406,7 +406,7 @@ def _checks(value: object, field: str, reading: Registering) -> tuple[NamedCheck
 def _new_flag(value: object, field: str, reading: Registering) -> bool | None:
     """Validate a flag. An invalid value causes only a warning.
 
-    Earlier releases ignored such values.
+    Earlier releases ignored the field, so they accepted any value in it.
     """
     try:
         return FLAG.check(value, field, reading)

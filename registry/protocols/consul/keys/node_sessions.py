@@ -36,8 +36,8 @@ def ends_with_node(terms: Terms, context: Context, *, is_own_node: bool) -> bool
     """True if a new session should end when its node is removed.
 
     ``is_own_node`` is true if the session's creator named the node or has its own
-    agent. A session with a TTL never ends early, because its holder relies on keeping
-    its locks for the whole TTL.
+    agent. A session with a TTL does not end with its node: it expires by itself, and
+    its holder relies on that time.
     """
     return is_own_node and not (terms.lasts_s or agents.is_replica(terms.node, context))
 

@@ -57,7 +57,7 @@ def is_consistent(request: Request) -> bool:
 
     The options ``stale`` and ``cached`` conflict with ``consistent``. Without
     ``consistent``, those two options have no effect, because our reads are stale and
-    cached by default.
+    cached by default. Reads of keys and sessions differ: see ``keys.queries``.
     """
     query = request.query
     if "consistent" not in query:

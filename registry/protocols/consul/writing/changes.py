@@ -225,9 +225,10 @@ def _not_renamed(kept: list[NamedCheck], service: SentService) -> list[NamedChec
 def _written_back(
     request: RegistrationRequest, before: Registration
 ) -> RegistrationRequest:
-    """Keep the fields of a service that ``catalog/register`` cannot express.
+    """Keep some of a service's stored fields when ``catalog/register`` changes it.
 
-    These are the service's node annotations, client addresses, lease and probe.
+    These are the service's node annotations, client addresses and lease. Its probe is
+    kept only if the service stays at the same address.
     """
     pairs = [pair for pair in request.annotations if pair[0] not in _OF_NODE]
     pairs += [pair for pair in before.annotations if pair[0] in _OF_CLIENTS + _OF_NODE]

@@ -121,9 +121,9 @@ def _waits_for_checks(
     """True if a service should stay until its own failing checks remove it.
 
     That is the case if the service has checks, and one of the machine's ``records``
-    keeps the service out of lookups. If the service were deregistered now, those
-    records would be removed too. The service's program could then register again, and
-    would be listed.
+    keeps the service out of lookups. Those records are removed with the machine's last
+    instance. If the service were deregistered now, its program could register again
+    after that, and would be listed.
     """
     ids = {record.service_id for record in records}
     return bool(service.checks) and any(

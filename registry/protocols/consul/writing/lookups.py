@@ -194,9 +194,11 @@ def known_record(writer: Writer) -> Registration | None:
 
 
 def record_with(writer: Writer, check_id: str) -> Registration | None:
-    """Return the record of the client's machine that has this check.
+    """Return the machine record that contains the check ``check_id``, or None.
 
-    Prefer the record that this token wrote.
+    Only records that describe the client's machine, and that the client may change, are
+    considered. If several contain the check, prefer the client's own record (see
+    ``own_record``), and then the newest.
     """
     if not writer.catalog.machines.slots:
         return None

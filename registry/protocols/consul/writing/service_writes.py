@@ -160,7 +160,10 @@ async def deregister(writer: Writer, consul_id: str) -> None:
 
 
 def _takeover_trouble(writer: Writer, ended: Registration) -> ClientTrouble | None:
-    """Return a problem to record if the client ends another machine's service."""
+    """Return a problem to record if the client ends another machine's service.
+
+    Ending an instance that is unhealthy, draining or already gone is not a problem.
+    """
     client, instance = writer.client, writer.catalog.instance(ended.service_id)
     owner = annotations.machine_at(annotations.text(ended, annotations.ORIGIN))
     if client.node or owner in ("", client.machine) or COPY_MARK in ended.metadata:

@@ -182,7 +182,7 @@ def rank_of(entry: Mirrored) -> tuple[bool, bool, int]:
     """Rank instances with the same application and id. Clients get only the highest.
 
     A local instance ranks above one from another datacenter. If that is a tie, an
-    instance ranks lower if another token's service had the instance's name first. If
+    instance ranks lower if another token's service had the instance's id first. If
     that is a tie too, the newest instance wins.
     """
     registration = entry.sighting.instance.registration

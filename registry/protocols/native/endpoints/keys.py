@@ -104,7 +104,7 @@ class KeysApi(Endpoints):
     async def sessions(self, request: web.Request) -> web.Response:
         """List the sessions, oldest first.
 
-        As in Consul, a client that may read any key sees all sessions.
+        As in Consul, a client that may read at least one key sees all sessions.
         """
         context, query = self._context, request.query
         after = int(options.AFTER_SESSION.read(query) or 0)

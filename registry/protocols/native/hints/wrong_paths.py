@@ -10,7 +10,8 @@ from registry.protocols.native.api import ENDPOINTS
 from registry.support.parsing.spelling import Names
 from registry.wire.fields import invalid
 
-# The most segments that any of our paths has. Longer paths get no suggestion.
+# A path with more segments cannot be one of ours, even behind a prefix such as `/v1`,
+# so we do not search for a similar route.
 MAX_SEGMENTS = 8
 _DOCS = "GET /docs lists the paths of this API"
 # Matches `/locks/NAME/ID` with an empty id, as sent by a script with an unset variable.

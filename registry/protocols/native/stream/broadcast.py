@@ -239,7 +239,10 @@ class Broadcast:
                 stream.write(sign)
 
     async def _send_age(self, *, again: bool) -> None:
-        """Notify streams when the leader goes silent, and when it is back."""
+        """Notify streams when the leader goes silent, and when it is back.
+
+        See invariant I10 in docs/internals/architecture.md.
+        """
         silent_ms = self._discovery.silent_ms()
         is_silent = silent_ms >= SILENT_MS
         if not (is_silent or self._has_sent_age):
