@@ -235,7 +235,7 @@ def _waiting_for(node: RaftNode) -> tuple[str, str]:
 
 
 def _is_alone_in_cluster(node: RaftNode) -> bool:
-    """True if no election was held yet, and only a minority has our cluster id."""
+    """True if no election was held yet, and no majority has our cluster id."""
     peers, cluster_id = node.peers, node.identity.cluster_id
     hellos = [peers[name].hello for name in peers.members]
     others = sum(h is not None and h.cluster_id == cluster_id for h in hellos)

@@ -209,7 +209,7 @@ class Election:
         A leader ignores the report unless it is the answer to one of its appends.
         """
         if not self._core.is_leader or message.to_append:
-            self.learn_term(message.term)  # This also makes a leader step down.
+            self.learn_term(message.term)  # A newer term also makes a leader step down.
 
     def learn_term(self, term: int) -> None:
         """Step down and adopt ``term`` if it is newer, so older leaders are ignored."""

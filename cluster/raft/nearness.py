@@ -13,7 +13,7 @@ entries, so a follower that keeps up is near at any rate of writes, even without
     near --(lag > near_s)--> late --(appends arrive, lag > lagging_s)--> lagging
     late, lagging --(lag <= near_s)--> near
 
-A replica that gets no appends from a leader is late, but is not reported as lagging.
+A replica that gets no appends from a leader becomes late, but does not become lagging.
 """
 
 from collections import deque

@@ -1,4 +1,4 @@
-"""Applies the feeder's messages to a read replica's ledger, and tracks their age.
+"""Applies the feeder's messages to a read replica, and tracks the age of its state.
 
 The feeder is the member that sends the applied entries. I1, I7 and I10 are invariants
 in docs/internals/architecture.md.
@@ -39,7 +39,7 @@ class OtherHistory(Exception):
 class Intake:
     """Applies the feeder's entries and snapshots to the ledger.
 
-    ``on_applied()`` is called after each message of the feeder has been processed.
+    ``on_applied()`` is called after each `Entries` or `Piece` has been processed.
     """
 
     def __init__(

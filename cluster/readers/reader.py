@@ -290,7 +290,8 @@ class Reader:
     def _watch_lag(self, now_s: float) -> None:
         """Update ``_is_lagging``.
 
-        Like a member, a read replica reports no lag while the leader is silent.
+        Like a member, a read replica does not begin to count as lagging while the
+        leader is silent. If it was lagging before, it stays so.
         """
         lag_s, timing = now_s - self._intake.complete_s, self._config.timing
         if lag_s <= timing.near_s:

@@ -76,7 +76,7 @@ class _Certificates:
 
 @dataclass(frozen=True, slots=True)
 class _Offered:
-    """A new certificate that is not in use yet, since no peer has accepted it."""
+    """A new certificate, held back until a peer accepts it and none refuses it."""
 
     certificates: _Certificates
     # The TLS context for outgoing connections with the new certificate. It also trusts

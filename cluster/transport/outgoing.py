@@ -20,7 +20,7 @@ LOOKS_PER_SILENCE = 4
 
 
 class OutgoingLink(Connection):
-    """Sends frames to one peer; each event loop iteration makes one write.
+    """Sends frames to one peer; the frames of one loop iteration share one write.
 
     The peer sends nothing on this connection, so a dead peer shows only when we send.
     The connection ends if our kernel accepts none of the waiting bytes for
@@ -107,7 +107,7 @@ class OutgoingLink(Connection):
         self._on_down(self)
 
     def _look(self, due_at_s: float) -> None:
-        """End the connection if the kernel has accepted no bytes for too long."""
+        """End the connection if bytes wait, and the kernel takes none for too long."""
         if self.is_closing or self._transport is None:
             return
         now_s = self._loop.time()

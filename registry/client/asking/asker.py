@@ -159,8 +159,9 @@ class Asker:
     def _seen_index(self) -> int:
         """Return the highest index that recent reads have returned, or 0.
 
-        The result is 0 unless the client has just changed replica. Reads then ask for
-        this index, so that the new replica returns no older data than the former one.
+        The result is 0 unless the client has just changed replica for a reason other
+        than a failure. Reads then ask for this index, so that the new replica returns
+        no older data than the former one.
         """
         has_moved = now_s() < self.replicas.moved_s + MOVED_S
         return self.writes.seen_index(now_s()) if has_moved else 0

@@ -48,9 +48,9 @@ LOOK_AHEAD_EVERY_S = 1.0
 # reports that it is busy, or the client has moved back to it and must fail over again
 # within SETTLING_S. During that time, another replica is the home.
 AVOIDED_S, SETTLING_S = 600.0, 10.0
-# For this long after the client switches to another replica, its reads ask for the
-# newest index that it has seen. That is long enough: a replica with a larger lag is not
-# ready, and gets no clients.
+# For this long after the client switches replica without a failure (see ``moved_s``),
+# its reads ask for the newest index that it has seen. That is long enough: a replica
+# with a larger lag is not ready, and gets no clients.
 MOVED_S = 10.0
 
 

@@ -34,8 +34,8 @@ from registry.client.presence.keeper import LEAVE_S, Keeper, RegistrationStatus
 LOOK_EVERY_S = 0.25
 # A margin that is added to each timeout when waiting for the child process.
 EXTRA_S = 2.0
-# After uWSGI reloads, the instance stays listed for this long, so that the reloaded
-# application has time to register.
+# After uWSGI reloads, the instance stays listed for up to this long, so that the
+# reloaded application has time to register.
 HANDOVER_S = 30.0
 _MAX_ANSWER_BYTES = 1 << 20
 # The layout of the shared memory: the time of the last write, the status, the host.

@@ -34,7 +34,8 @@ _WITHIN_S = 0.1
 def listening_hosts(port: int) -> set[str]:
     """Return the local addresses on which the port is listening.
 
-    The set is empty if there are none, and always on systems other than Linux.
+    The set is empty if there are none, or if the system does not provide them, which
+    only Linux does. So an empty set does not prove that nothing listens.
     """
     return _hosts(port, _LISTENS)
 

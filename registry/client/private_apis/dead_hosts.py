@@ -25,7 +25,8 @@ SOCKETS = 4
 class DeadHostConnector(aiohttp.TCPConnector):
     """A connector that detects dead hosts, if ``dead_after_s`` is set.
 
-    If connecting is slow, it tries on more sockets, and turns on TCP keepalive.
+    It turns on TCP keepalive for every connection. If connecting is slow, it also tries
+    on more sockets.
     """
 
     def __init__(self, *, dead_after_s: int = 0, **options: Any) -> None:
