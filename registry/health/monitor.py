@@ -228,7 +228,7 @@ class HealthMonitor(Listener):
         return (*late, CHECKS_INCONCLUSIVE) if self._leadership.unseen else late
 
     def partly_reachable(self, max_count: int) -> tuple[PartlyReachable, ...]:
-        """Return instances that fail here, but pass on a majority of the replicas."""
+        """Return some instances that fail here, but not on a majority of replicas."""
         if self._leadership is None:
             return ()
         return tuple(islice(self._leadership.partly.values(), max_count))
@@ -265,8 +265,7 @@ class Leadership:
         # The due time of the next check that has not been given to the scheduler yet.
         # ``lag_s`` uses this time.
         self._unentered_s = self._clock.now_s()
-        # The checks that fail on this replica, although a majority of the replicas
-        # finds them passing.
+        # The checks that fail on this replica, but not on a majority of the replicas.
         self.partly: dict[RunningCheck, PartlyReachable] = {}
         # ``unseen`` has the checks whose last two or more probes were inconclusive
         # through the registry's own fault. The status of these checks may be wrong.

@@ -47,8 +47,8 @@ MAX_GROUP = 64
 # The default limit on concurrent probes. For comparison, 10,000 targets that hang for 2
 # s of every 10 s need 2,000 concurrent probes.
 MAX_AT_ONCE = 3_072
-# This many concurrent probes are always allowed. The limit is higher only if the
-# replica has spare memory.
+# A lack of memory never lowers the limit on concurrent probes below this number. More
+# probes are allowed only if the replica has spare memory.
 BASE_AT_ONCE = 1_024
 # TURN_WORK is the budget for starting probes in one iteration of the event loop. A
 # probe in a worker process costs 1, and a probe on this loop costs LOCAL_WORK. A local

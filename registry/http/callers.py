@@ -36,6 +36,7 @@ def said_in(headers: Mapping[str, str]) -> str | None:
     """Return the name that a client gives itself, or "" if it gives none.
 
     Returns None if the client is an observer, such as a monitoring tool or the console.
+    A client that gives the name "-" also counts as an observer.
     """
     if said := headers.get(CALLER_HEADER):
         return said_name(said)
@@ -55,7 +56,11 @@ def origin_in(headers: Mapping[str, str]) -> str | None:
 
 
 def client_of(request: Request) -> Client | None:
-    """Return the caller's declared name, token name and address; None for observers."""
+    """Return the caller's declared name, token name and address.
+
+    Return None for an observer: a client, such as a monitoring tool or the console,
+    that looks up services but does not call them. Its lookups are not recorded.
+    """
     # The fast path has already extracted these values.
     if type(request) is PlainRequest:
         head = request.sent.head

@@ -210,9 +210,9 @@ class Guard:
                     grant,
                     by_address=rule.is_local,
                 )
-            if (
-                rule.permission is not Permission.DISCOVER
-            ):  # No token may write another datacenter's copy.
+            # Only its link may write another datacenter's copy. Refuse that first, as
+            # no permission would help the client.
+            if rule.permission is not Permission.DISCOVER:
                 refuse_copy(self._context.catalog, service_id)
             name = await self._name_of(service_id)
             judged.service, judged.service_id = name, service_id
@@ -337,7 +337,7 @@ def permit(request: Request, permission: Permission, *services: str) -> None:
 
 
 def permit_found(request: Request, permission: Permission, *services: str) -> None:
-    """Like ``permit``, but a refusal does not reveal the services' names.
+    """Like ``permit``, but a refusal names only services that the client may discover.
 
     Use this for services that were found in the catalog.
     """

@@ -2,7 +2,7 @@
 
 The signs are that the event loop lags, that a queue on a heartbeat's path is long, or
 that connections are refused. One slow iteration of the loop is not an overload, so two
-checks in a row must agree. During an overload, leases do not expire
+checks in a row must agree. An overload stops the lease clock, for a limited time
 (`health/leases/postponement.py`).
 """
 
@@ -20,7 +20,7 @@ LOOK_EVERY_S = 0.1
 # An overload is reported for this long after its last sign. The other replicas learn
 # about it only once a second, and clients that gave up need a moment to reconnect.
 LINGERS_S = 3.0
-# Operators are warned once an overload has lasted this long.
+# Operators are warned once an overload has lasted this long, including LINGERS_S.
 LASTS_S = 10.0 + LINGERS_S
 
 log = structlog.get_logger()

@@ -19,13 +19,13 @@ from registry.node.memory import room_for_keys_pct
 from registry.replication.context import ReplicaContext
 
 # A memory shortage begins when the usage exceeds SHORT_SHARE of the limit, and ends
-# when the usage falls below RELIEVED_SHARE. Caches, traffic metrics and connections do
-# not count, as they can be dropped.
+# when the usage falls below RELIEVED_SHARE. The usage is the size of the process minus
+# the estimated sizes of caches, traffic metrics and connections, which can be dropped.
 SHORT_SHARE, RELIEVED_SHARE = 0.85, 0.83
-# Memory usage must stay low for this long before the quota is restored, since usage
-# fluctuates with the number of connections. If the quota were restored at each brief
-# dip, a client that leaks data could keep writing, and `registry doctor` would miss the
-# shortage.
+# The usage must stay low for this long before the quota is restored. Only an estimate
+# is subtracted for connections, so the usage still fluctuates as they open and close.
+# If the quota were restored at each brief dip, a client that leaks data could keep
+# writing, and `registry doctor` would miss the leak.
 RELIEVED_FOR_S = 30.0
 # The quota is never lowered below this share of the usual quota, nor below this size,
 # so that small clients can still write.

@@ -1,7 +1,8 @@
 """A leader task that deletes historical records early if they use too much memory.
 
 It picks the kind of record that uses the most memory, and deletes the oldest records of
-that kind. So when a client causes churn, that client's own records are deleted first.
+that kind. So when a client causes churn, the kind of record that it leaves behind is
+trimmed first.
 """
 
 import asyncio

@@ -183,8 +183,9 @@ def grant_for(
     """Return what a valid entry permits."""
     by_discover = EVERY in of.discover and not (has_backup_entry or of.accounts)
     report = of.discover if of.report is None else of.report
-    # Reports can eject instances. So by default, an account may report only on services
-    # in its own namespace.
+    # Reports can eject instances. So if an entry matches any subject, any group or many
+    # namespaces, its default for ``report`` keeps only the patterns that are confined
+    # to the account's own namespace.
     if of.report is None and of.is_for_strangers:
         report = tuple(filter(accounts.is_confined, report))
     services = {

@@ -243,7 +243,7 @@ class Gate:
     def former(
         self, caller: ConnectionPeer, authorization: str | None
     ) -> FormerToken | None:
-        """Say why a refused token is no longer valid; None if it was never valid.
+        """Say why a refused token is no longer valid; None if it is not recognized.
 
         The cluster keeps tombstones of its own tokens. The tokens file keeps none, so
         after a restart the names of its removed entries are unknown. Such an entry is

@@ -210,7 +210,7 @@ class Logins:
     def former(self, token: str, tokens: Tokens, now_s: float) -> FormerToken | None:
         """Say why a correctly signed token is no longer valid.
 
-        Returns None if no entry has ever matched the token.
+        Returns None if this replica knows of no entry that has matched the token.
         """
         if (login := self._logins.get(digest_of(token))) is None:
             return None

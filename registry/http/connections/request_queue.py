@@ -3,8 +3,8 @@
 Each priority's share of the event loop decides the order in which clients notice an
 overload: listings are refused first, then registrations. Discovery and heartbeats only
 become slower. The fast path answers within microseconds and has a queue of its own
-(`fast/fast_path.py`). Of the fast path's requests, only registrations use the queues
-here.
+(`fast/fast_path.py`). Its requests with a priority other than ``FIRST``, such as
+registrations, also use the queues here. Small picks and reports are exempt.
 """
 
 from collections.abc import Awaitable, Mapping

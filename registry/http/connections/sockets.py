@@ -25,8 +25,8 @@ _NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
 DEAD_AFTER_MS = 45_000
 # A host that dies does not close its connections, so its watchers would count as
 # callers for many minutes. With these keepalive options, the kernel ends an idle
-# connection after 45 s of silence. For connections with unsent data, see
-# ``is_peer_dead``.
+# connection after 45 s of silence. For connections with unsent or unacknowledged data,
+# see ``is_peer_dead``.
 DEAD_PEER_OPTIONS = {
     "TCP_KEEPIDLE": 25,
     "TCP_KEEPALIVE": 25,  # macOS's name for TCP_KEEPIDLE.

@@ -28,7 +28,8 @@ MAX_KNOWN_BYTES = 32 * 1024 * 1024
 # The approximate memory overhead of a cached header or query parameter, and of a cached
 # request.
 PAIR_BYTES, REQUEST_BYTES = 200, 500
-# Requests with longer bodies are not cached, as they seldom repeat a Content-Length.
+# A request with a longer body is not cached. The cache key includes the Content-Length
+# header, and two long bodies seldom have the same length, so hits would be rare.
 MAX_KEPT_BODY_BYTES = 1_024
 
 _NEED_AIOHTTP = frozenset(

@@ -1,4 +1,8 @@
-"""Checks a cluster's responses for violations of its guarantees. Does no I/O."""
+"""Checks a cluster's responses for violations of its guarantees. Does no I/O.
+
+A request without a response may take effect at any later time, so it proves nothing.
+Each registration therefore has a new id, and only acknowledged writes are checked.
+"""
 
 from collections import deque
 from collections.abc import Collection

@@ -72,7 +72,8 @@ def with_lifetime(token: StoredToken, life_ms: int, now_ms: int) -> StoredToken:
 def created(present: Entries, new: StoredToken) -> Entries:
     """Return the entries after creating a token.
 
-    Raises TokenConflict if the token's name is taken.
+    Raises TokenConflict if the name has an entry that differs from ``new``, or has
+    ended.
     """
     for one in present:
         has_ended = one.replaced_ms or one.has_expired(new.created_ms)
