@@ -6,10 +6,10 @@ and the command line asks all replicas. Unknown tokens never get here, so an att
 cannot flood these tables.
 
 The token of an account (a Kubernetes ServiceAccount, or another OIDC subject) is
-counted only if its signature was verified. A replica cannot always recognize a removed
-token. Suppose that the removed entry was in the tokens file, or was the last entry for
-its issuer. Then a replica recognizes the token only if it has accepted that token since
-the replica's start.
+counted only if its signature was verified. A replica cannot always recognize such a
+token after the account's entry was removed. Suppose that the entry was in the tokens
+file, or was the last entry for its issuer. Then a replica recognizes the account's
+token only if it has accepted that token since the replica's start.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

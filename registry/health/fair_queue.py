@@ -102,7 +102,10 @@ class Places:
         return not is_refused(own, max(heaviest, default=0), used, limit)
 
     def user_of(self, service: str) -> str:
-        """Return the group ("user") that a service counts in until the next census."""
+        """Return the group of services ("user") to which this service belongs.
+
+        The last census formed the groups, so the next census may change the result.
+        """
         family = None if self._census is None else self._census.family_of(service)
         return _like(service, _NEW) if family is None else self._user_of_family(family)
 

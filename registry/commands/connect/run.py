@@ -162,9 +162,9 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
     fields = instance_fields(given)
     source = click.get_current_context().get_parameter_source("drain_s")
-    # With None, the drain lasts as long as the port has connections. --elect uses a
-    # fixed drain time instead, because a service has no leader while its former leader
-    # drains.
+    # With None, the drain lasts from MIN_DRAIN_S to MAX_DRAIN_S, depending on when the
+    # port becomes idle. --elect uses a fixed drain time instead, because a service has
+    # no leader while its former leader drains.
     if source is ParameterSource.DEFAULT and not elects:
         fields["drain_s"] = None
     fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")

@@ -448,7 +448,10 @@ def _older_registrations(one: Found, where: str) -> Iterator[str]:
 
 
 def _checks(one: Found, where: str, *, is_asked_for: bool) -> Iterator[str]:
-    """Yield an instance's checks if it is unwell, or was asked for by id."""
+    """Yield an instance's checks if it is unhealthy or starting, or was asked for.
+
+    A probed check with a stored response body is yielded in any case.
+    """
     who = f"{where} ({plain(one.service_id)})"
     checks_matter = is_asked_for or one.status in _CHECKS_MATTER
     for probe in one.probes or ():

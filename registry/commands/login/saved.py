@@ -55,7 +55,10 @@ def file() -> Path:
 
 
 def read() -> list[Login]:
-    """Return the saved logins. A damaged file counts as empty, and is overwritten."""
+    """Return the saved logins.
+
+    A damaged file counts as empty. The next login replaces it.
+    """
     try:
         with file().open("rb") as source:
             # Ignore a file that belongs to another user: under sudo, HOME may still be

@@ -118,7 +118,7 @@ def _print(
     """Print rows.
 
     In a terminal, the id column moves to the right of the address. In a pipe, the
-    columns keep their order.
+    columns keep their order, because scripts rely on it.
     """
     if not is_terminal():
         print_table(columns, rows)

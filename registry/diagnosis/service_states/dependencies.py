@@ -323,12 +323,14 @@ class Dependencies:
         )
 
     def _is_dismissed(self, one: Dependency) -> bool:
-        """True if a caller's lookups have stopped, and a dismissal explains that.
+        """True if the lookups have stopped, and the caller or callee is dismissed.
 
-        The dismissed outage can be the caller's own, or that of the called service. The
-        catalog keeps the callers of a dismissed service, as the service may come back.
-        It does not store the time of a dismissal. So only the lack of recent lookups
-        shows that a caller has stopped.
+        An operator dismisses a service with `registry dismiss`, to say that the service
+        is gone on purpose. Here, that can be the calling or the called service.
+
+        The catalog keeps the callers of a dismissed service, as the service may come
+        back. It does not store when the service was dismissed. So only the lack of
+        recent lookups shows that a caller has stopped.
         """
         (service, named_by, caller), seen_ms = one.key, self._seen_ms(one)
         is_silent = seen_ms < self._now_ms - STOPPED_AFTER_MS

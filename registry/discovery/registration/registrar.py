@@ -529,8 +529,8 @@ class Registrar:
 
         This method never raises. Lenient checks can be stored only after the upgrade
         that introduces them is finalized. Until then, the cluster behaves like its
-        previous version: under schema 5 it stores an ordinary check instead, and from
-        schema 6 on it stores no check.
+        previous version: under schema 5 it stores an ordinary check instead, and under
+        schemas 6 and 7 it stores no check.
         """
         try:
             self._checks.judge(lenient.kind, host)

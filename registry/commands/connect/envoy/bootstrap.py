@@ -108,8 +108,8 @@ _NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
 # Matches the calls that go from the public listener to an internal listener by
 # HTTP/1.1. Because we set PASSES_HTTP2_KEY, a call that makes this hop by HTTP/2 may
 # also reach its instance by HTTP/2. To avoid that, all calls make this hop by HTTP/1.1,
-# except those that Envoy accepts only over HTTP/2: gRPC calls, and calls with non-ASCII
-# URLs.
+# with two exceptions. gRPC calls need HTTP/2 all the way to the instance, and Envoy
+# accepts non-ASCII URLs only over HTTP/2.
 _BY_HTTP1 = [
     {
         "name": "content-type",

@@ -26,9 +26,9 @@ class Tripwire:
         self._ends = os.pipe()
 
     def arm(self, group: int) -> None:
-        """Make this process group the target of the SIGKILL.
+        """Make the process group ``group`` the target of the SIGKILL.
 
-        A forked child may call this method, too.
+        A forked child may call this method, too, because it shares the open pipe.
         """
         if sys.platform == "linux":
             for end in self._ends:

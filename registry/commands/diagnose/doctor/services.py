@@ -190,7 +190,10 @@ def _all_ejected(
 
 
 def _machines(urls: list[str]) -> Iterator[ServiceNote]:
-    """Report machines whose instances are off the list because of the machine."""
+    """Report machines whose instances are off the list because of the machine.
+
+    A failed request is ignored, because older replicas do not know machines.
+    """
     with suppress(CommandFailed):
         path = "/machines?troubled=true"
         answer = ask(urls, "GET", path, has="machines", timeout_s=READ_TIMEOUT_S)

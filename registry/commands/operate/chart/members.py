@@ -57,7 +57,11 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
 
 
 def _cluster(change: Change, found: Survey, pods: Pods) -> Cluster | None:
-    """Get the cluster's status from a pod that the change keeps; None if none runs."""
+    """Get the cluster's status from a pod that the change keeps.
+
+    If none of these pods has a replica that has caught up, return None. But raise
+    CommandFailed instead if some pod is ready, and the number of pods would change.
+    """
     hearing = {f"{change.name}-{pod.number}" for pod in found.ready if pod.hears_leader}
     reason = "no replica has caught up"
     for name in sorted(change.pod_names, key=lambda name: name not in hearing):
