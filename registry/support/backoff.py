@@ -22,7 +22,10 @@ class Backoff:
         self._next_s = self._first_s
 
     def next_s(self) -> float:
-        """Return the next pause. Random jitter shortens it by up to half."""
+        """Return the next pause.
+
+        Random jitter shortens it by up to half, so that clients do not retry together.
+        """
         pause_s, self._next_s = self._next_s, min(self._longest_s, 2 * self._next_s)
         return pause_s * (1 + self._random()) / 2
 

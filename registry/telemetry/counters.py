@@ -1,4 +1,4 @@
-"""A replica's counters: plain numbers that only the event loop changes.
+"""A replica's counters: plain numbers that only the event loop changes (I3).
 
 Counting is one addition without a lock. `metrics.py` shows the numbers when they are
 scraped. Every label has a bounded number of values: HTTP paths are counted by their
@@ -194,7 +194,7 @@ class Counters:
         _add(self._eviction_holds)
 
     def observe_opinion(self, result: str) -> None:
-        """Count one probe that was repeated to give a replica a second opinion."""
+        """Count one second opinion on a failed probe, whether given or received."""
         _add(self._opinions, result)
 
     def observe_revivals(self, count: int) -> None:

@@ -32,9 +32,9 @@ class DownService(Struct):
 
     service_name: Essential[str]
     since: Essential[Time]
-    # A coarser form of `problem`. The reason "ended" covers the problems `lost` and
-    # `crashing`, "failing" covers `unhealthy` and `calls_fail`, and "missed" covers
-    # `missed` and `unrouted`.
+    # A coarser form of `problem`. It is "failing" if the problem is `calls_fail`.
+    # Otherwise it is the reason of the service's outage record. Without such a record,
+    # it is "missed" for `unrouted`, and "ended" for any other problem.
     reason: Essential[Reason]
     cause: str
     cause_kind: CauseKind
@@ -100,7 +100,7 @@ class Called(Struct, omit_defaults=True):
 class ServiceCallers(Struct):
     """A service's callers, and the services that it calls.
 
-    `has_more` is true if the list of callers is incomplete because of a limit.
+    `has_more` is true if the list of callers may be incomplete because of a limit.
     `policy_failover` is the service that currently gets this service's ordinary calls,
     because of the policy. `notes` are for people, and mention Eureka and DNS only if
     some callers use those protocols.

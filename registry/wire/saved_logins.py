@@ -1,4 +1,7 @@
-"""The format of the file in which `registry login` saves logins."""
+"""The format of the file in which `registry login` saves logins.
+
+This is a stored format, so it must stay compatible.
+"""
 
 import time
 from math import inf

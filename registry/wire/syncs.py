@@ -19,8 +19,7 @@ class SyncState(StrEnum):
     APPLIED = "applied"
     # The sync runs, but cannot read its source, or a part of it.
     STALE = "stale"
-    # No process sends heartbeats for the sync. The copies stay until the sync's lease
-    # ends.
+    # No process sends reports for the sync. The copies stay until its lease ends.
     GONE = "gone"
     EXPIRED = "expired"
 
@@ -182,7 +181,7 @@ class Copies(Struct):
 
 
 class CopyRemark(Struct):
-    """The registry's remark about a copy that is refused or `waiting`.
+    """The registry's remark about a copy that is refused, `waiting` or has warnings.
 
     A `waiting` copy is stored, but not listed while its instance has its own
     registration. Any other copy whose remark has a `code` was refused.

@@ -82,8 +82,8 @@ class TokensConfirmed(Struct, kw_only=True):
     unconfirmed: Essential[list[str]]
     # The members without a tokens file. They admit every client.
     without_tokens: list[str]
-    # For each member: some entries of its tokens file with which the clients that this
-    # write affects can still log in.
+    # A member's tokens file may still admit the clients that this write affects. This
+    # maps each such member to the names of some matching entries in its file.
     files: Essential[dict[str, list[str]]]
 
 

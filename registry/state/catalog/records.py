@@ -282,7 +282,8 @@ class StoredService(msgspec.Struct, gc=False):
     shown: dict[Key, Instance]
     # How many of ``shown`` are healthy.
     healthy: int = 0
-    # How many of the healthy instances are not listed because their breaker is open.
+    # How many of the healthy instances have a breaker that is open, half-open or forced
+    # open.
     cut_off: int = 0
     # How many of ``cut_off`` were ejected automatically, not forced open by an
     # operator.

@@ -1,6 +1,6 @@
 """The state machine for keys and sessions. The same log gives the same state.
 
-It decodes each log entry into a command, applies the command to the store through
+It decodes each command of a log entry, applies the command to the store through
 ``transactions`` or ``sessions``, and then notifies the listeners. See invariant I1 in
 docs/internals/architecture.md.
 """
@@ -65,7 +65,10 @@ class KeysListener(ABC):
         return
 
     def transacted(self, ticket: bytes, report: Report) -> None:
-        """Called with the results of each transaction that has a ``ticket`` (an id)."""
+        """Called within an entry, for each transaction that has a ``ticket`` (an id).
+
+        The transaction may have succeeded or failed.
+        """
         return
 
 

@@ -68,7 +68,7 @@ class Terms(Record, frozen=True, gc=False):
     ties: tuple[Tie, ...] = ()
     # The name of the client's token. Empty: every client may use the session.
     owner: str = ""
-    # The following fields are only stored for display. No command handler reads them.
+    # No command handler reads the following fields.
     name: str = ""
     node: str = ""
     ttl_text: str = ""

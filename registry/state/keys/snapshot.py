@@ -1,4 +1,7 @@
-"""The snapshot format of the key and lock stores, written after the catalog.
+"""The snapshot format of the key and lock stores.
+
+A snapshot has the catalog first, then the locks, and then the keys. Each of the two
+stores is written like this:
 
     chunk 1   the header: positions, and how many items follow
     then      pairs, stamps, sessions and lock-delays, each in as many chunks as needed

@@ -106,6 +106,7 @@ def scheme_at(port: int, metadata: Mapping[str, object], known_url: str) -> str:
     """Return an instance's scheme, "http" or "https".
 
     The metadata decides first, then the scheme of ``known_url``, and then the port.
+    ``known_url`` must be empty, or a URL of that port.
     """
     if metadata:
         for name in ("scheme", "protocol"):

@@ -3,8 +3,8 @@
 import socket
 from contextlib import suppress
 
-# A client closes an event stream once the replica's host has not answered keepalive
-# probes for this long.
+# A client closes an event stream once the replica's host has been silent for this long.
+# Keepalive probes begin after half of this time.
 STREAM_DEAD_S = 10
 
 

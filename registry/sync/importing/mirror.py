@@ -159,7 +159,10 @@ class Mirror[D](ABC):
             await for_each(due, self._renew)
 
     async def drop_leader_tags(self) -> None:
-        """Remove the tag ``leader`` from copies of elected instances, before exit."""
+        """Remove the tag ``leader`` from copies of elected instances, before exit.
+
+        This is needed because the copies outlast the command.
+        """
         return
 
     def outlook(self) -> str:

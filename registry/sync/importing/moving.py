@@ -208,7 +208,11 @@ class EarlierMirror(Mirror[EarlierDetails]):
         return losses.can_separate(await self._read("/upgrade", Upgrade))
 
     async def _renew(self, tracked: Tracked[EarlierDetails]) -> None:
-        """Renew a copy's lease, unless its service renews it now, or it has ended."""
+        """Renew a copy's lease.
+
+        The renewals stop for good once the service has sent a heartbeat or passed a
+        check here, or the copy has ended.
+        """
         record, index = tracked.record, 0
         if self._now_s() >= tracked.seen_s + MAX_WAIT_S:
             return
@@ -248,8 +252,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
 
         A service can also be missing at the source for other reasons. If it has expired
         there, it may already have moved to this registry. If it is just not listed
-        there, it may only be unhealthy. In both cases its copy stays until the copy's
-        lease expires.
+        there, it may only be unhealthy. In both cases its copy stays for as long as it
+        is alive in this registry.
         """
         gone = [self._tracked.pop((one,)) for one in left if (one,) in self._tracked]
         deregistered = [

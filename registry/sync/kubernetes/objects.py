@@ -21,7 +21,10 @@ class _Fields(msgspec.Struct, rename="camel", omit_defaults=True, gc=False):
 
 
 class Metadata(_Fields):
-    """An object's metadata, without other programs' large labels and annotations."""
+    """An object's metadata.
+
+    The labels and annotations of other programs are dropped, as they can be large.
+    """
 
     name: str = ""
     namespace: str = ""

@@ -257,7 +257,10 @@ class Joined:
 
 
 def _port(service: KubernetesService, settings: ServiceSettings, pod: Pod) -> Port:
-    """Return the port named in the settings, from the Service or else the slice."""
+    """Return the port named in the settings, from the Service or else the slice.
+
+    After a mistake in the Service, only the slice may still have that port.
+    """
     in_slice = (Port(name, app_protocol=protocol) for name, _, protocol in pod.ports)
     ports = (*service.spec.ports, *in_slice)
     return next(one for one in ports if one.name == settings.port)

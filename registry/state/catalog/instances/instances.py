@@ -240,7 +240,10 @@ class Instances(Store):
                 self._show_renewal(service, self.leases[service_id])
 
     def note_renewal(self, registration: Registration) -> None:
-        """Record a lease renewal. The instance is updated when it is next read."""
+        """Record a lease renewal, or a check result that changes no status.
+
+        The instance is updated when it is next read.
+        """
         service = self.services.get(registration.name)
         if service is None:  # A machine's record belongs to no service.
             return
