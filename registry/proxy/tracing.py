@@ -157,7 +157,11 @@ def _words(variable: str, default: str = "") -> list[str]:
 
 
 def _exporters() -> list[SpanExporter]:
-    """Build the exporters. OTLP over HTTP always uses JSON instead of protobuf."""
+    """Build the exporters.
+
+    OTLP over HTTP is always sent as JSON, even if the settings ask for protobuf. A
+    collector accepts both at the same URL.
+    """
     installed = entry_points(group="opentelemetry_traces_exporter")
     protocol = os.environ.get("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL") or os.environ.get(
         "OTEL_EXPORTER_OTLP_PROTOCOL", ""

@@ -22,7 +22,10 @@ SHORTEST_WAIT_S = 0.001
 
 
 class WorkQueue[K: Hashable, V]:
-    """Keeps the newest value per key. It is unbounded unless given a ``capacity``."""
+    """Keeps the newest value per key.
+
+    Without a ``capacity``, its size is bounded only by the number of distinct keys.
+    """
 
     def __init__(self, *, capacity: int | None = None) -> None:
         """``capacity`` limits the waiting keys. Beyond it, the oldest is dropped."""

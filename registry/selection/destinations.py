@@ -219,7 +219,10 @@ class Destination(Struct, eq=False):
         return next((one for one in shares if not self._mismatch(instance, one)), None)
 
     def reason(self, instance: Instance, shares: Iterable[int]) -> str:
-        """Return why these shares give an instance no calls; '' if they give some."""
+        """Return why these shares prefer other instances to this one.
+
+        The result is "" if at least one of the shares does not prefer others.
+        """
         if instance.status is not Status.HEALTHY:
             return instance.status.value
         mismatch = SUBSET

@@ -35,8 +35,8 @@ IN_A_ROW, WITHOUT_SUCCESS_S = 3, 10.0
 # A call that waits about this long may be a long poll. Some callers always give up such
 # polls.
 LONG_POLL_S = 20.0
-# No call is overdue sooner than MIN_OVERDUE_S. Callers report waiting calls every
-# WAITING_EACH_S, which is often enough to catch an overdue call while it still waits.
+# No call is overdue sooner than MIN_OVERDUE_S. While an overdue call is still waiting,
+# its caller reports it again every WAITING_EACH_S.
 MIN_OVERDUE_S, WAITING_EACH_S = 10.0, 5.0
 
 _IDS = re.compile(r"/[^/?\d]*\d[^/?]*|(?<=\?).*")

@@ -180,7 +180,7 @@ class SlidingWindow:
         """True if the current streak of failures is probably one reporter's own fault.
 
         That is the case if this reporter has reported all failures of the streak, but
-        few of the successes.
+        fewer than half of the successes.
         """
         if self.row_source is None:
             return False

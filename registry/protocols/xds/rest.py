@@ -219,7 +219,7 @@ class RestDiscovery:
         return Question(kind, asked.client, asked.caller, asked.names, readable)
 
     async def _reach(self) -> dict[str, str]:
-        """Raise an error unless this replica may serve reads.
+        """Raise an error unless this replica may serve reads (invariant I10).
 
         Return the header that says how stale the response may be, if that header is
         needed.

@@ -342,9 +342,9 @@ class CallerReporter:
     async def _write_due(self, commands: int, *, has_pulse: bool) -> None:
         """Write the callers that are due, in at most ``commands`` commands.
 
-        The pulse goes into the last command. An earlier pulse would also apply to
-        callers that have stopped but are still marked as steady, and would wrongly
-        confirm that they are active.
+        The pulse goes into the last command, because its time is that of the least
+        recent steady caller. Until a caller that has stopped is written, it is still
+        marked as steady, and would keep the pulse's time old.
         """
         for left in reversed(range(commands)):
             written, dropped = await self._take_due()

@@ -1,27 +1,31 @@
 """Handles the reports in which clients tell how their calls ended.
 
-    the report names                          then
-    a pick of this replica, in flight         its lease ends, and the call counts
-    a pick of this replica, reported before   nothing counts
-    a pick of another replica                 it is forwarded if a breaker may need it
-    a service and an instance                 the calls count
+A report identifies one call by the id of its pick, or any number of calls by their
+service and instance. This table shows how a report reaches the circuit breakers:
+
+    What the report names                     What this replica does
+    ----------------------------------------  ------------------------------------------
+    its own pick, still in flight             ends the pick's lease; records the call
+    its own pick, already reported            ignores the report as a duplicate
+    another replica's pick                    forwards it if a breaker may need it
+    a service and an instance                 records the calls
 
 A report takes O(1) in memory and waits for nothing. The leader decides later whether a
 breaker changes, from the reports that all replicas have received.
 
-For the traffic metrics of a service (rate, errors, latency), a call counts at the
-replica that got its report, whatever has become of its instance, lease or breaker. The
-call also counts for its version and its instance, if ``attribution`` finds them. A call
-to another datacenter counts only as traffic, and towards this replica's own decision to
-skip an unreachable instance (``local_skips``).
+The replica that gets a report adds the call to the service's traffic metrics (rate,
+errors, latency), whatever has become of the call's instance, lease or breaker. It also
+adds the call to the metrics of its version and its instance, if ``attribution`` finds
+them. A call to another datacenter affects only the traffic metrics, and this replica's
+own decision to skip an unreachable instance (``local_skips``).
 
 The most common report, one success of a named instance, has a fast path. Each such
 report wakes up the replica while its CPU caches are cold. So the replica responds at
-once, and counts many reports together later. Successes in a list of reports take the
-fast path too, and are counted at the end of the list. All code that reads or changes
-the counts first calls ``settle``, which counts the buffered successes. So a success is
-always counted before any later failure. It is counted with the time, the breaker state
-and the policy from when its report arrived.
+once, and records many successes together later. Successes in a list of reports take the
+fast path too, and are recorded at the end of the list. All code that reads or changes
+the call counts first calls ``settle``, which records the buffered successes. So a
+success is always recorded before any later failure. It is recorded with the time, the
+breaker state and the policy from when its report arrived.
 """
 
 import asyncio

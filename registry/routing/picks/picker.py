@@ -110,9 +110,10 @@ class Picker:
     def plain(self, name: str) -> PickPool | None:
         """Return the pool for plain round-robin picks; None if a full pick is needed.
 
-        A full pick is needed in three cases. Some instance gets trial calls, is in slow
-        start or is skipped. Or all instances are ejected. Or the service has routes, or
-        a balancing policy other than round robin.
+        A full pick is needed while an instance gets trial calls, is in slow start or is
+        skipped. It is also needed while calls go to ejected instances, while the cached
+        pools are stale, and if the service has routes or a balancing policy other than
+        round robin.
         """
         if name in self._permits:
             return None

@@ -17,8 +17,7 @@ class VersionSplit(NamedTuple):
 
     # The conditions that all shares have in common, besides their version.
     conditions: Subset
-    # The conditions, other than the version, that are common to every share of the
-    # split.
+    # Maps each version to its percentage of the calls, in the order of the shares.
     pcts: dict[str, float]
 
 

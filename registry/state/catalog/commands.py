@@ -115,8 +115,9 @@ class Register(
     uses_reserve: bool = False
     # The uid of a Kubernetes pod that has proved that ``host`` is the pod's own
     # address. The proof is that the token names the pod, and that the request came from
-    # ``host``. If this field is set, the command ends the registrations of other pods
-    # at this host and port, like ``exclusive``. Ignored before schema 15.
+    # ``host``. If this field is set, the command ends other pods' registrations of
+    # other services at this host and port, like ``exclusive``. Ignored before schema
+    # 15.
     pod: str = ""
 
 

@@ -392,7 +392,7 @@ def _clear_address(
     register all services.
 
     At most ``limits.cleared`` registrations end, oldest first. If the address has more,
-    the next new exclusive registration ends the rest. Since schema 9, a heartbeat
+    the next new exclusive registration ends another batch. Since schema 9, a heartbeat
     revives an ended registration: the heartbeat shows that one process serves both
     services.
     """

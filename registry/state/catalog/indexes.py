@@ -30,8 +30,8 @@ from registry.support.names.remote_names import is_remote
 # annotation holds the requested id. The annotation's key is stored in the log, so it
 # must never change.
 STANDS_FOR = "stands_for"
-# The key and value of the annotation that marks a machine's record as having left the
-# cluster. The leader removes such a record once it affects no instance.
+# The key and value of an annotation on a machine's record, which says that the machine
+# has left. The leader removes such a record once it affects no instance.
 LEFT = ("machine.left", "true")
 # The annotations that are indexed, for finding registrations. An index of the field
 # ``machine`` would not be enough, because registrations from before schema 9 lack it.

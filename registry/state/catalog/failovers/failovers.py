@@ -9,7 +9,7 @@ and never stored.
    lists no instance of its own. Second, no other spelling of its name (such as
    ``Shop``) lists an instance either. Third, some link allows the service to fail over,
    and has a stand-in for it. The second condition ignores services whose instances are
-   all blocked from the name. Since schema 13, a failover is not prevented by unhealthy
+   all blocked from the name. Since schema 13, a failover is not prevented by ejected
    instances that the service would list only in panic mode. If a service was in panic
    mode before that upgrade, this rule takes effect at the service's next change.
 2. If several links qualify, the first in the operator's order is used. But a link's
@@ -18,8 +18,9 @@ and never stored.
    unable to read its source for ``TAKE_OVER_S``. A link keeps its rank even if the
    source has rolled back or retired the versions of all its copies.
 3. No stand-in has the address of one of the service's own instances. Since schema 13,
-   it cannot have the address of a lost local instance either (see ``vacated``). A call
-   to such an address would arrive in this datacenter, not in the other.
+   it cannot have an address at which a local instance was lost, or ended during a drain
+   (see ``vacated``). A call to such an address would arrive in this datacenter, not in
+   the other.
 4. No stand-in has the tag ``leader``, as the other datacenter has its own elections.
 5. When the stand-ins change, the service's index increases, and listeners get the keys
    of the changed stand-ins.
