@@ -149,7 +149,7 @@ class Clock(Protocol):
         """
 
     def wall_ms(self) -> int:
-        """Milliseconds since the epoch, UTC. For display, not for measuring time."""
+        """Milliseconds since the epoch, UTC. It can jump, unlike ``now_s``."""
 
 
 class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):

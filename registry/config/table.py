@@ -153,8 +153,8 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.keep_body_from",
         "HEALTH_CHECK_KEEP_BODY_FROM",
         networks(or_none=True),
-        "networks for which a failed check's response body is shown; it is always shown"
-        " for the machine that registered the check",
+        "keep the start of a failed check's response if it comes from these networks,"
+        " or from the machine that registered the check",
     ),
     Setting(
         "health_check.tls_verify",

@@ -228,7 +228,7 @@ class HealthMonitor(Listener):
         return (*late, CHECKS_INCONCLUSIVE) if self._leadership.unseen else late
 
     def partly_reachable(self, max_count: int) -> tuple[PartlyReachable, ...]:
-        """Return some instances that fail here, but not on a majority of replicas."""
+        """Return some instances that fail here, but that no majority finds dead."""
         if self._leadership is None:
             return ()
         return tuple(islice(self._leadership.partly.values(), max_count))

@@ -35,7 +35,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_registrations_barred": (GAUGE, "Registrations blocked from a name,"
             " because another token's service had the name first"),
         "registry_names_reserved": (GAUGE, "Names and tags that stay reserved for a"
-            " day after their service's last instance has gone"),
+            " day after their last registration has ended"),
         "registry_remote_instances": (GAUGE, "Instances copied from other"
             " datacenters; metrics of local instances exclude them"),
         "registry_remote_instances_healthy": (GAUGE, "Healthy instances copied from"
@@ -397,7 +397,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " at the leader: given (sent to the leader), agreed (failed again) or"
             " disagreed (passed)", "result"),
         "registry_partly_reachable": (GAUGE, "Checks that fail at the leader, but"
-            " pass at a majority of the replicas"),
+            " pass at half or more of the replicas that were asked"),
     },
     "Picks and breakers": {
         "registry_route_picks_total": (COUNTER, "Picks by `GET /route`; services beyond"
