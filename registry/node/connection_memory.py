@@ -27,6 +27,10 @@ TRIM_EACH_S = 1.0
 # Connections are closed when the process grows beyond this share of its memory limit
 # (the ceiling). ``memory_budget`` evicts caches and traffic metrics before that.
 CEILING_SHARE = 0.93
+# Above the ceiling, further connections may stay as long as the process does not grow.
+# Each such try can cost GROWTH_BYTES, so an endless leak would creep up to the memory
+# limit. Beyond this share of the limit, further connections are always closed.
+LAST_SHARE = 0.96
 # Each port's connections may always use this share of the memory limit. Closing
 # connections below this share would save little.
 LEAST_SHARE = 1 / 16
@@ -46,6 +50,7 @@ class ConnectionMemory:
     def __init__(self, limit_bytes: int, *, has_tls: bool) -> None:
         self._each_bytes = TLS_BYTES if has_tls else PLAIN_BYTES
         self._ceiling_bytes = CEILING_SHARE * limit_bytes
+        self._last_bytes = LAST_SHARE * limit_bytes
         self._least = LEAST_SHARE * limit_bytes / self._each_bytes
         # How many connections fit into the memory that the process already has.
         self._capacity = 0.0
@@ -97,8 +102,10 @@ class ConnectionMemory:
         """Return how many connections fit, given that ``count`` are open now."""
         returned_bytes = max(0, self._resident_bytes - resident_bytes)
         self._resident_bytes = resident_bytes
-        self._capacity = max(count, self._capacity - returned_bytes / self._each_bytes)
+        self._capacity -= returned_bytes / self._each_bytes
         used_bytes = resident_bytes + int(sockets or count) * KERNEL_BYTES
+        if used_bytes <= self._last_bytes:
+            self._capacity = max(count, self._capacity)
         room = (self._ceiling_bytes - used_bytes) / self._each_bytes
         self._mark_bytes = min(self._mark_bytes, used_bytes)
         if room < 0 and used_bytes >= self._mark_bytes + GROWTH_BYTES:

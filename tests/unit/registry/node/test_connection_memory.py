@@ -26,3 +26,11 @@ def test_memory_that_was_returned_does_not_count_twice() -> None:
     empty = memory.fitting(160 * MIB, 0)
     memory.fitting(465 * MIB, 4_000)
     assert memory.fitting(160 * MIB, 0) <= empty + 10
+
+
+def test_close_to_the_limit_no_further_connection_may_stay() -> None:
+    for resident_mib, may_stay in ((470, 100), (480, 0)):
+        memory = ConnectionMemory(512 * MIB, has_tls=True)
+        fitting = memory.fitting(resident_mib * MIB, 4_000)
+
+        assert memory.fitting(resident_mib * MIB, fitting + 100) == fitting + may_stay
