@@ -127,11 +127,11 @@ def past_bytes(catalog: Catalog) -> dict[Past, int]:
 def room_for_past_bytes(quota: int, used_bytes: int) -> int:
     """Return the memory left for historical records by a state of ``used_bytes``.
 
-    A sixth of the unused quota stays free, because records that are replaced all the
+    A tenth of the unused quota stays free, because records that are replaced all the
     time fragment the heap. If historical records could use all of the unused quota,
     they alone could make a replica report ``memory_low``.
 
     >>> [room_for_past_bytes(240, used) for used in (0, 140, 240)]
-    [200, 83, 20]
+    [216, 90, 20]
     """
-    return max((quota - used_bytes) * 5 // 6, int(LEAST_PAST_SHARE * quota))
+    return max((quota - used_bytes) * 9 // 10, int(LEAST_PAST_SHARE * quota))

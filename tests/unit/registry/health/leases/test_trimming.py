@@ -39,7 +39,7 @@ async def test_churn_loses_its_oldest_tombstones_and_nothing_else():
         index = world.catalog.index
         await asyncio.sleep(10)
 
-    assert 3 / 4 * QUOTA_BYTES < past_bytes(world) <= 5 / 6 * QUOTA_BYTES
+    assert 0.81 * QUOTA_BYTES < past_bytes(world) <= 0.9 * QUOTA_BYTES
     assert world.catalog.index == index
     tombstones = world.catalog.tombstones
     assert tombstones.get("id-199")
