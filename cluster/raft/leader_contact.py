@@ -1,4 +1,4 @@
-"""Tracks who leads, when it last contacted us, and whether we have caught up."""
+"""Tracks the current leader, its last contact, and whether we have caught up."""
 
 from collections.abc import Callable
 

@@ -200,7 +200,7 @@ class Guard:
         if rule.is_by_id:
             service_id = request.match_info["service_id"]
             if self._context.short_ids.may_be_short(service_id):
-                # Of the rules with ``is_by_id``, only those for drains set
+                # Only the rules for drains set both ``is_by_id`` and
                 # ``is_local``. A drain applies to an address, so resolve the id by
                 # address.
                 service_id = await _meant(

@@ -267,7 +267,7 @@ class Watchers:
         return watcher
 
     def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
-        """Of the requests that compete for one lock, wake one before the others.
+        """Wake one of the requests that compete for a lock before the others.
 
         The other requests would only slow the first one down. When they are woken
         later, they mostly find the lock taken, and do not try to acquire it. The first

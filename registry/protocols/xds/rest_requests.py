@@ -67,7 +67,7 @@ class _SnakeBody(_Body):
 
 @dataclass(frozen=True, slots=True)
 class DiscoveryRequest:
-    """Those fields of a discovery request that the registry uses."""
+    """The fields of a discovery request that the registry uses."""
 
     node_id: str
     node_cluster: str
