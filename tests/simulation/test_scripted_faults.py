@@ -13,6 +13,7 @@ import pytest
 import structlog
 
 from cluster.raft import library
+from cluster.readers.reader import KEEP_ALIVE_S
 from registry.http.access.entries import TOKEN_PREFIX
 from registry.model import Check
 from registry.state.catalog.commands import SCHEMA
@@ -152,6 +153,9 @@ def test_a_read_replica_with_an_old_status_names_the_others_as_unanswered():
 
     async def script(world, *nodes):
         *members, asking, other = nodes
+        # Any member may become its last feeder, so it must have polled each of them
+        # since the other read replica connected.
+        await asyncio.sleep(2 * KEEP_ALIVE_S)
         for member in members:
             world.net.cut(member.node_id, asking.node_id)
         await reach(lambda: not any(m.condition for m in asking.status().members))
@@ -159,7 +163,7 @@ def test_a_read_replica_with_an_old_status_names_the_others_as_unanswered():
         ends_s = asking.now_s() + 0.5
         answers = await asking.call(lambda own: own.ask("any", b"", deadline_s=ends_s))
 
-        assert answers[other.node_id] is None
+        assert [answers[one.node_id] for one in (*members, other)] == [None] * 4
 
     play(script, WORKLOADS["lists"](), run_seed(), readers=2)
 
