@@ -12,7 +12,11 @@ from functools import cached_property
 from pathlib import Path
 
 from registry.commands.failures import CommandFailed, WrongSetting
-from registry.commands.get_started.manual.moved import MOVED
+from registry.commands.get_started.manual.moved import (
+    FORMER_HEADINGS,
+    MOVED,
+    MOVED_SECTIONS,
+)
 
 CONTENTS = "docs/index.md"
 # The sections of this manual page have moved, and it only links to their new pages. It
@@ -22,6 +26,8 @@ REDIRECT = "docs/operations.md"
 CHANGELOG = "CHANGELOG.md"
 # The page with the upgrade steps of the versions that the changelog no longer lists.
 OLDER_VERSIONS = "docs/operations/older-versions.md"
+# Matches those versions in an anchor, which has "050" for 0.5.0.
+_OLDER_VERSION = re.compile(r"\b0[1-5]0\b")
 # Matches a Markdown link or image. The first group is its text, and the second group is
 # its target.
 LINK = re.compile(r"!?\[((?:[^\[\]]|\[[^\[\]]*\])*)\]\(([^)\s]+)\)")
@@ -153,11 +159,14 @@ class Manual:
                 f"the manual has no page {name!r}.{hint} `registry docs` lists all"
             )
         page, anchor = self.page(MOVED.get(paths[0], paths[0])), anchor.lower()
-        text = page.part(anchor)
+        if successor := MOVED_SECTIONS.get(f"{page.path}#{anchor}"):
+            return self.find(successor)
+        is_former = anchor in FORMER_HEADINGS.get(page.path, ())
+        text = page.text if is_former else page.part(anchor)
         if text is None and page.path == CHANGELOG:
             older = self.page(OLDER_VERSIONS)
-            if steps := older.part(anchor):
-                return older, steps
+            if _OLDER_VERSION.search(anchor):
+                return older, older.part(anchor) or older.text
         if page.path == REDIRECT:
             moved_to = next(page.targets(text or page.text))
             return self.find(moved_to if text else f"{moved_to}#{anchor}")
