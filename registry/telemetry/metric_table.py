@@ -48,7 +48,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_services_in_state": (GAUGE, "Services by state: down, degraded,"
             " healthy, idle or dismissed", "state"),
         "registry_services_left_out": (GAUGE, "Services without their own series,"
-            " because of a limit or `auth.open_metrics`", "state"),
+            " because a limit or the setting `auth.open_metrics` hides them", "state"),
         "registry_services_down": (GAUGE, "Services that are down: ended (last"
             " instance lost), failing (unhealthy, or calls fail) or missed (callers"
             " find no instance)", "reason"),
@@ -64,7 +64,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " series", "service_name"),
         "registry_service_down_together": (GAUGE, "Size of the largest group of"
             " services that went down within one minute, if at least 5; shown for"
-            " each of them", "service_name"),
+            " each service in the group", "service_name"),
         "registry_service_was_down": (GAUGE, "1 for three minutes after a service"
             " recovers", "service_name"),
         "registry_service_failed_over": (GAUGE, "1 while a degraded service fails over"
@@ -101,8 +101,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             "service_name owner runbook runbook_url"),
         "registry_version_listed_instances": (GAUGE, "Listed instances of a version",
             "service_name version"),
-        "registry_version_share_ratio": (GAUGE, "Share of the calls that a version"
-            " really gets, from 0 to 1", "service_name version"),
+        "registry_version_share_ratio": (GAUGE, "A version's actual share of its"
+            " service's calls, from 0 to 1", "service_name version"),
         "registry_version_calls_per_second": (GAUGE, "Reported calls to a version, over"
             " the last minute", "service_name version"),
         "registry_version_error_ratio": (GAUGE, "Share of a version's calls that"
@@ -123,8 +123,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_lookups_dropped_total": (COUNTER, "Lookups whose caller was not"
             " recorded, because of a limit"),
         "registry_version_calls_dropped_total": (COUNTER, "Reported calls that may be"
-            " missing from the traffic metrics of versions, because of a limit or an"
-            " election"),
+            " missing from the traffic metrics of versions, because of a limit or a"
+            " Raft election"),
         "registry_instance_calls_dropped_total": (COUNTER, "Reported calls that may be"
             " missing from the traffic metrics of instances"),
     },
@@ -133,8 +133,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " expired", "state"),
         "registry_sync_age_seconds": (GAUGE, "Time since a sync's copies were last"
             " known to be current; normally at most 5 s. Ignores Kubernetes"
-            " namespaces without copies. Absent after `--once`, and for a stopped"
-            " sync of containers or files whose copies are all drained or gone",
+            " namespaces without copies. Absent after `--once`, or once a container"
+            " or file sync has stopped and all its copies are drained or gone",
             "sync"),
         "registry_sync_copies": (GAUGE, "Copies that a sync maintains; a link to the"
             " datacenter `west` is named `@west`", "sync"),
@@ -149,8 +149,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_limit_filler_ratio": (GAUGE, "Share of a limit's use that belongs"
             " to `filler`, a name or prefix that may be leaking. Shown once 80% of"
             " the limit is used and `filler` causes at least a quarter of the recent"
-            " growth (for a per-replica limit: of the use). Names of keys and sessions"
-            " are shortened, and `auth.open_metrics` hides the name",
+            " growth (or of the use, if the limit is per replica). Names of keys and"
+            " sessions are shortened, and `auth.open_metrics` hides the name",
             "limit kind filler"),
     },
     "Keys and sessions": {
@@ -158,7 +158,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_keys_limit": (GAUGE, "Maximum number of keys"),
         "registry_keys_bytes": (GAUGE, "Size of all keys and values"),
         "registry_keys_limit_bytes": (GAUGE, "Maximum size of all keys and values"),
-        "registry_sessions": (GAUGE, "Sessions, including those in their lock-delay"),
+        "registry_sessions": (GAUGE, "Sessions, including ended ones in their"
+            " `LockDelay`"),
         "registry_sessions_limit": (GAUGE, "Maximum number of sessions"),
         "registry_sessions_endless": (GAUGE, "Sessions that never expire, as they have"
             " no TTL or check"),
@@ -192,7 +193,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_connections_cut_off_total": (COUNTER, "Connections closed because"
             " the client sent or read nothing, or to admit another user's connection"),
         "registry_connections_recycled_total": (COUNTER, "Connections and xDS streams"
-            " closed to rebalance clients, because of their age or a busy leader",
+            " closed to rebalance clients, because they were old or the leader was"
+            " busy",
             "cause"),
         "registry_requests_waiting": (GAUGE, "Requests queued because of overload"),
         "registry_handshakes_waiting": (GAUGE, "TLS connections that wait for their"
@@ -251,8 +253,8 @@ GROUPS: dict[str, dict[str, Row]] = {
     "Tokens": {
         "registry_tokens": (GAUGE, "Tokens stored in the cluster; excludes the tokens"
             " file"),
-        "registry_tokens_expiring": (GAUGE, "Tokens in use that expire soon or expired"
-            " recently: within 14 days, or a third of their lifetime if shorter"),
+        "registry_tokens_expiring": (GAUGE, "Tokens in use whose expiry, past or"
+            " future, is within 14 days (at most a third of their lifetime)"),
         "registry_token_refusals_total": (COUNTER, "Requests and xDS streams refused"
             " because their token was removed or has expired", "reason"),
     },
@@ -423,7 +425,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " because all healthy instances are ejected"),
         "registry_outcomes_heard_total": (COUNTER, "Reported calls that the circuit"
             " breakers evaluated"),
-        "registry_outcomes_waiting": (GAUGE, "Instances whose reported calls wait for"
+        "registry_outcomes_waiting": (GAUGE, "Instances whose reports are not yet in"
             " the Raft log"),
         "registry_outcomes_told_total": (COUNTER, "Commands that wrote reported calls"
             " to the Raft log"),
@@ -560,8 +562,8 @@ def _reference() -> Iterator[str]:
     yield "Each replica serves its own metrics at `GET /metrics`, so scrape them all."
     yield "The [metrics of services](#services) are the same at each replica."
     yield "[Monitoring](../operations/monitoring.md) sets up Prometheus and alerts."
-    yield "Other pages explain the [states of services](service-states.md)"
-    yield "(with *lost* and *dismissed*) and of [syncs](syncs.md#states),"
+    yield "Other pages explain [service states](service-states.md)"
+    yield "(and the terms *lost* and *dismissed*), [sync states](syncs.md#states),"
     yield "[expected instances](service-states.md#expectations),"
     yield "and a limit's [reserve](limits.md#shared-limits).\n"
     yield "| question | metric |\n| --- | --- |"
