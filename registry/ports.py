@@ -27,8 +27,8 @@ class Consensus(Protocol):
         """Replicate one encoded command; return when this replica has applied it.
 
         The command is refused if the cluster has not turned on its ``schema`` yet.
-        Cancelling the caller drops the command unless it was already proposed; then it
-        may still take effect.
+        Cancelling the calling task drops the command unless it was already proposed;
+        then it may still take effect.
 
         Raises a subclass of NotReplicated (refused, safe to retry), or OutcomeUnknown.
         """
@@ -258,7 +258,7 @@ class RoutingObserver(TaskObserver, Protocol):
     """Counts picks, reports and breaker transitions. It must not block."""
 
     def observe_pick(self, service: str, policy: str, count: int = 1) -> None:
-        """Count ``count`` picks of a service's instances that used this policy."""
+        """Count ``count`` picks for a service. ``policy`` is the balancing strategy."""
 
     def observe_no_instance(self, reason: str) -> None:
         """A pick failed with ``unknown_service`` or ``no_available_instance``."""

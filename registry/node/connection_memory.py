@@ -28,8 +28,9 @@ TRIM_EACH_S = 1.0
 # (the ceiling). ``memory_budget`` evicts caches and traffic metrics before that.
 CEILING_SHARE = 0.93
 # Above the ceiling, further connections may stay as long as the process does not grow.
-# Each such try can cost GROWTH_BYTES, so an endless leak would creep up to the memory
-# limit. Beyond this share of the limit, further connections are always closed.
+# But each time that they stay, the process can grow by GROWTH_BYTES before that is
+# noticed, so an endless leak would creep up to the memory limit. Beyond this share of
+# the limit, further connections are always closed.
 LAST_SHARE = 0.96
 # Each port's connections may always use this share of the memory limit. Closing
 # connections below this share would save little.

@@ -28,13 +28,13 @@ from registry.support.wording.redaction import redact
 
 FILE_NAME = "issuer-keys.json"
 RENEW_EVERY_S = 300.0
-# A token with an unknown key id triggers a fetch of its issuer's keys, but at most once
-# in this time.
+# A token with an unknown key id triggers a fetch of its issuer's public keys, but at
+# most once in this time.
 ON_DEMAND_EVERY_S = 10.0
 # The pause after a failed fetch doubles from FIRST_RETRY_S up to LAST_RETRY_S.
 FIRST_RETRY_S, LAST_RETRY_S = 0.5, 60.0
-# At startup, a replica that has no keys for an issuer waits up to this long for them
-# before it joins the cluster.
+# At startup, a replica that has no public keys for an issuer waits up to this long for
+# them before it joins the cluster.
 START_WAIT_S = 10.0
 CHECK_EVERY_S = 1.0
 
@@ -45,7 +45,7 @@ _log = structlog.stdlib.get_logger("registry.node.issuer_keys")
 
 
 class _Stored(msgspec.Struct):
-    """The content of the file of cached keys, as JSON.
+    """The content of the file of cached public keys, as JSON.
 
     A source is ``[URL, KEYS_URL, KEYS_FILE]``. ``last_sources`` maps each issuer to the
     source that last had keys for it. ``crc32`` covers the compact JSON of ``[issuers,
@@ -95,7 +95,7 @@ class IssuerKeys:
         self._schedules: defaultdict[Issuer, _Schedule] = defaultdict(_Schedule)
         self._published: dict[KeySource, Published] = {}
         # Treat the initial, empty content as already saved, because no file is needed
-        # while there are no keys.
+        # while there are no public keys.
         self._saved = self._content()
         self._saving = asyncio.Lock()
         self._fetched = asyncio.Event()
@@ -109,7 +109,7 @@ class IssuerKeys:
 
     @property
     def _kept(self) -> tuple[Issuer, ...]:
-        """The issuers whose keys must be kept.
+        """The issuers whose public keys must be kept.
 
         Until the replica has caught up, that is every declared issuer, because a log
         entry that is not applied yet may add a token for any issuer.
@@ -120,7 +120,10 @@ class IssuerKeys:
         return tokens.declared
 
     async def wait_for_first(self) -> None:
-        """Wait up to START_WAIT_S for each issuer's keys. ``run`` must be running."""
+        """Wait up to START_WAIT_S for each issuer's public keys.
+
+        ``run`` must be running.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(START_WAIT_S):
                 sources = self._logins.source_in_force
@@ -129,7 +132,7 @@ class IssuerKeys:
                     await self._fetched.wait()
 
     async def run(self) -> None:
-        """Fetch keys periodically, and when a token needs them.
+        """Fetch public keys periodically, and when a token needs them.
 
         Runs until cancelled.
         """
@@ -274,7 +277,7 @@ class IssuerKeys:
             _log.warning("Cannot store keys", file=str(self._file), reason=str(error))
 
     async def _save(self) -> None:
-        """Write the file of cached keys if its content has changed. Raises OSError."""
+        """Write the file of public keys if its content has changed. Raises OSError."""
         async with self._saving:
             content = self._content()
             if content != self._saved:

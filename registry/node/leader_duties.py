@@ -9,7 +9,7 @@ records, sessions and locks; the health monitor; and the probes of instances who
 is silent. Once after an upgrade, the leader also merges the different spellings of one
 address.
 
-This module does not import the cluster, so the simulation can also use it.
+This module does not import the package ``cluster``, so the simulation can also use it.
 """
 
 import asyncio

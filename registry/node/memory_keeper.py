@@ -75,7 +75,7 @@ class MemoryKeeper:
         checks: CheckMemory | None = None,
         guard: QuotaGuard | None = None,
     ) -> None:
-        """``figures`` are the other tables of traffic metrics that may be evicted."""
+        """``figures`` are more tables of traffic metrics, evicted like ``traffic``."""
         self._catalog = context.catalog
         self._quotas = context.quotas
         self._clock = context.clock

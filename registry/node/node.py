@@ -100,7 +100,7 @@ from registry.version import VERSION
 
 EXIT_OK = 0
 EXIT_START_REFUSED = 1
-# Not a real exit code: the caller replaces the process with a new one.
+# Not a real exit code: the calling code replaces the process with a new one.
 START_OVER = -1
 STOP_REQUESTS_WITHIN_S = 5.0
 SHIP_LAST_LINES_WITHIN_S = 3.0
@@ -114,9 +114,9 @@ log = structlog.get_logger()
 def serve(config: Config, signals: Signals, load: Callable[[], Config]) -> int:
     """Run one replica in this process until a signal; return the exit code.
 
-    ``load`` reads the settings again, and raises ConfigMistakes. The caller must end
-    the process afterwards. The event loop is not closed here, since closing it waits
-    for its threads, and a thread may be reading a file on a volume that hangs.
+    ``load`` reads the settings again, and raises ConfigMistakes. The calling code must
+    end the process afterwards. The event loop is not closed here, since closing it
+    waits for its threads, and a thread may be reading a file on a volume that hangs.
     """
     loop = new_event_loop()
     asyncio.set_event_loop(loop)

@@ -1,8 +1,8 @@
 """SIGHUP: reads changed files again at once, and logs the result.
 
-The files of tokens, certificates and keys are watched anyway, but an operator who sends
-SIGHUP wants to know at once whether the changed files are in use. Settings and a few
-files need a restart.
+The files of tokens, certificates, private keys and Raft keys are watched anyway, but an
+operator who sends SIGHUP wants to know at once whether the changed files are in use.
+Settings and a few files need a restart.
 """
 
 import asyncio

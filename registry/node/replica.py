@@ -257,7 +257,7 @@ _GAUGES = {
 
 
 def _locked(directory: Path, *, is_needed: bool) -> DirectoryLock:
-    """Lock the data directory. For a read replica, it need not be writable."""
+    """Lock the data directory. A read replica needs no writable directory."""
     try:
         _make_parents(directory)
         prepare_directory(directory)
@@ -346,8 +346,8 @@ def _security(cluster: ClusterSettings) -> Security | TlsAndKey:
     if key_file is not None:
         prefix = READ_PREFIX if cluster.read_replica else PREFIX
         return SharedKeys(read_key_file(key_file, prefix), key_file)
-    # Running without a key or TLS is allowed only on loopback. registry.config.rules
-    # enforces that.
+    # Running without a Raft key or TLS is allowed only on loopback.
+    # registry.config.rules enforces that.
     return NoSecurity()
 
 

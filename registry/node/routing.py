@@ -2,9 +2,9 @@
 
 These parts run on every replica: picking instances, tracking picks that are in flight,
 and handling callers' reports. These run only on the leader: outlier detection, which
-opens and closes the circuit breakers, and the traffic splits of releases.
+opens and closes the circuit breakers, and the traffic splits of canary releases.
 
-This module does not import the cluster, so the simulation can also use it.
+This module does not import the package ``cluster``, so the simulation can also use it.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Sends this replica's status and watchdog pings to systemd.
 
-To systemd a service is "active" while its process exists. With these messages,
+To systemd, a service is "active" while its process exists. With these messages,
 `systemctl status` also shows what the replica itself says, and systemd restarts a
 process that hangs, like a liveness probe in Kubernetes. See sd_notify(3).
 """

@@ -58,7 +58,7 @@ class WatchedFiles:
     def read_now(self) -> None:
         """Like ``look``, but do not wait for a change to settle.
 
-        The caller must know that the files are completely written.
+        The calling code must know that the files are completely written.
         """
         with self._lock:
             self._last = self._look()
@@ -238,7 +238,7 @@ class Protection:
     ) -> WatchedFiles:
         """Call ``renew`` when ``files`` change.
 
-        A ValueError is shown as ``problem``.
+        If ``renew`` raises ValueError, the error is shown under the code ``problem``.
         """
 
         def changed() -> None:

@@ -41,7 +41,7 @@ MAX_CLIENTS = 4_096
 
 @dataclass(frozen=True, kw_only=True)
 class Context(ServerContext):
-    """Everything that a handler may use. All protocols share one instance."""
+    """Everything that a handler may use. All protocols share one ``Context``."""
 
     watch: Watch
     hosts: HostAddresses

@@ -4,8 +4,8 @@ Responses show `(hidden)` in place of a check's secrets. If a client registers s
 check again, one of two things happens:
 
 1. If the check still sends the same request to the same host and port, it gets the
-   stored secrets back. This condition prevents a client from redirecting a secret that
-   it may not read to another target.
+   stored secrets back. Without this condition, a client could have a secret sent to
+   another target, although the client may not read that secret.
 2. Otherwise the check becomes a TCP check of its port. Refusing the write would keep a
    live instance unlisted, and dropping the check could keep a dead instance listed.
 

@@ -8,10 +8,10 @@ result for its TTL, but for at least 5 s.
 All protocols of a replica share one ``HostAddresses``. It is idle until a protocol
 calls ``use``, so no name server is queried unless a protocol needs addresses.
 
-If this replica serves DNS, names in its zone are resolved by ``own_zone`` instead of a
-name server. If the host of another datacenter's instance is such a name, it refers to a
-node or a service in that datacenter. Callers must therefore translate a host with
-``name_of`` before they call ``of``.
+If this replica serves DNS, names in its DNS zone are resolved by ``own_zone`` instead
+of a name server. If the host of another datacenter's instance is such a name, it refers
+to a node or a service in that datacenter. The calling code must therefore translate a
+host with ``name_of`` before it calls ``of``.
 
 There is one entry for each host name in the catalog, so the catalog's limits bound the
 number of entries.
@@ -77,7 +77,7 @@ class OwnZone(Protocol):
     def forget(self, host: str) -> None: ...
 
     def changed(self, name: str) -> None:
-        """Note that the lookup of a host outside the zone has a new result."""
+        """Note that the lookup of a host outside our DNS zone has a new result."""
 
 
 def system_resolver() -> NameResolver:

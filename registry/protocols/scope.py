@@ -70,7 +70,7 @@ class Scope:
         return [gone for gone in found if gone is not None]
 
     def id_for(self, wanted: ServiceId, *preferred: ServiceId) -> ServiceId:
-        """Return the id to register under: the last holder's id, or a free id.
+        """Return the id to register under: that of ``last_holder``, or a free id.
 
         If neither ``wanted`` nor a ``preferred`` id is free, a substitute id is derived
         from ``wanted``. Two replicas that handle the same registration concurrently
@@ -103,7 +103,7 @@ class Scope:
 
 
 def wanted_id(registration: Registration) -> ServiceId:
-    """Return the id that a registration would have had, had the id been free.
+    """Return the id that was wanted for a registration.
 
     The actual id differs if another token's service was already using that id.
     """

@@ -35,8 +35,8 @@ from registry.support.names.labels import LABEL_NAMES
 # parallel requests.
 MAX_TRIES = 20
 
-# These access rules name no service. The handler finds the service, and then checks the
-# permission for it.
+# These access rules do not say which service they apply to. The handler finds the
+# service, and then checks the permission for it.
 WRITE = Rule(Permission.REGISTER)
 ROUTINE_WRITE = Rule(Permission.REGISTER, is_routine=True)
 
@@ -158,7 +158,8 @@ class BaseWriter:
     """Carries out one write request through the ``Registrar``, and raises its errors.
 
     Creating the writer starts the request's deadline, so create it only after the body
-    has arrived. Callers check the client's permissions before they call these methods.
+    has arrived. The calling code must check the client's permissions before it calls
+    these methods.
     """
 
     def __init__(self, context: Context, permissions: Permissions, warn: Warn) -> None:
@@ -248,7 +249,8 @@ def _keeps_probe(request: RegistrationRequest, before: Registration) -> bool:
     equal to the stored check, but is a different object.
     """
     if request.has_single_check:
-        # Only the native API sets a single check, so this client did not send it.
+        # Only the native API sets a single check. This client uses another API, so it
+        # cannot have sent that check.
         return True
     stored = {id(check) for check in before.checks if check.kind == "http"}
     return any(id(check) in stored for check in request.checks)

@@ -36,9 +36,9 @@ INDEX_HEADER = "X-Consul-Index"
 _DATACENTER = ("dc", "datacenter")
 _PARTS = ("ns", "partition", "peer", "sameness-group")
 _PLACES = frozenset(_DATACENTER + _PARTS)
-# Go's client adds its configured datacenter to every request, and `consul watch` tests
-# its connection with this path. This path therefore accepts a linked datacenter in its
-# query. As in Consul, the response still describes the local agent.
+# Go's client adds its configured datacenter to every request, and `consul watch`
+# requests this path to test its connection. This path therefore accepts a linked
+# datacenter in its query. As in Consul, the response still describes the local agent.
 _OWN_AGENT = "/v1/agent/self"
 NOT_COPIED = (
     "its services can only be read here, under catalog/ and health/. Writes, keys,"

@@ -89,8 +89,8 @@ def is_registered(record: Registration) -> bool:
 def meta_of(source: Registration) -> dict[str, str]:
     """Return a node's metadata.
 
-    ``source`` is the node's machine record, or a service on the node, which has a copy
-    of the metadata.
+    ``source`` is the node's machine record, or a service on the node. Such a service
+    stores the node's metadata in an annotation.
     """
     meta: Mapping[str, Any] = source.metadata
     if not source.is_machine:

@@ -6,7 +6,7 @@
                              -> listings   renders and caches the instances' ``records``
                           -> caller_notes  records the callers of each service
 
-``own_hosts`` resolves the hosts of instances that are themselves names in the zone.
+``own_hosts`` resolves an instance's host if that host is itself a name in our DNS zone.
 
 We parse and build messages ourselves, because dnspython needs 100 microseconds for each
 message. We use it only to render the records that never change.

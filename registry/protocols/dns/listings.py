@@ -22,8 +22,8 @@ _ENTRY_BYTES = 1_024
 # An answer is built from at most this many instances. More would not fit into a
 # message: 64 KiB hold about 4,090 A records.
 MAX_INSTANCES = 4_096
-# A host in our own zone can point to further names. Resolving it follows at most this
-# many names and addresses.
+# A host in our own DNS zone can point to further names. Resolving it follows at most
+# this many names and addresses.
 MAX_FOLLOWED = 64
 
 # Maps a query type to the lengths of the addresses that it asks for.

@@ -27,7 +27,7 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import is_remote, link_name
 
 # The keys of annotations that Consul's API writes. These keys are stored in the Raft
-# log, so they never change.
+# log, so they must never change.
 _NODE = "consul.node"
 _NODE_ADDRESS = "consul.node_address"
 _TAGGED_ADDRESSES = "consul.node_tagged_addresses"

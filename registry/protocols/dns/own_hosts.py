@@ -1,4 +1,4 @@
-"""Resolves the hosts that are names in our own zone, such as ``db1.node.consul``.
+"""Resolves hosts that are names in our DNS zone, such as ``db1.node.consul``.
 
 The operating system's resolver either does not know our zone, or forwards the query
 back to us. We therefore resolve such a host directly from the catalog, and resolve it
@@ -45,8 +45,8 @@ class OwnHosts:
         self._has_due = asyncio.Event()
         # `_labels` maps each host to the DNS labels of all names in its resolution
         # chain, and `_dependents` is the reverse index. We track labels instead of
-        # service names, because which labels of a name form the service's name depends
-        # on what is in the catalog.
+        # service names, because the catalog's content decides which labels of a DNS
+        # name form the service's name.
         self._labels: dict[str, tuple[str, ...]] = {}
         self._dependents: dict[str, set[str]] = {}
 
@@ -91,7 +91,8 @@ class OwnHosts:
     def _resolve(self, host: str) -> None:
         way = [host]
         found: set[bytes] = set()
-        # Hosts outside the zone whose name server has not answered.
+        # The hosts for which no name server has answered. They are outside our DNS
+        # zone.
         unknown: list[str] = []
         for name in way:  # The list grows during the loop.
             if (labels := self._zone.own_labels(name)) is not None:
@@ -114,8 +115,8 @@ class OwnHosts:
         self.forget(host)
         labels: set[str] = set()
         for name in names:
-            # Leave out the zone and the label `node` or `service` in front of it. All
-            # hosts have these labels, so a change of a service called `node` would
+            # Leave out the DNS zone and the label `node` or `service` in front of it.
+            # All hosts have these labels, so a change of a service called `node` would
             # affect every host.
             own = self._zone.own_labels(name)
             labels.update(_labels_of(name if own is None else ".".join(own[:-1])))

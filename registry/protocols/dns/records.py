@@ -21,8 +21,8 @@ SOA = int(dns.rdatatype.SOA)
 NS = int(dns.rdatatype.NS)
 ANY = int(dns.rdatatype.ANY)
 
-# Two labels under the zone: the targets of SRV records are under `addr`, and `ns` is
-# the zone's name server.
+# Two labels under the DNS zone: the targets of SRV records are under `addr`, and `ns`
+# is the zone's name server.
 ADDRESSES_LABEL = "addr"
 SERVER_LABEL = "ns"
 MAX_WEIGHT = 65_535

@@ -1,6 +1,6 @@
 """Parses the scope in Consul's DNS names: datacenter, namespace and partition.
 
-The scope's labels come directly before the zone, in one of these forms:
+The scope's labels come directly before the DNS zone, in one of these forms:
 
     DC
     default.DC                          a namespace and a datacenter

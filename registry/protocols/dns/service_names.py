@@ -26,8 +26,8 @@ class ServiceNames:
     ) -> None:
         self._now_s = now_s
         # `_second` is the current second. `_similar` caches this second's searches for
-        # similar names. Its size is the number of searches made, which enforces the
-        # rate limit.
+        # similar names. The size of that cache is the number of searches made, and is
+        # used to enforce the rate limit.
         self._second = 0
         self._similar: dict[str, tuple[str, ...]] = {}
         self._catalog = catalog

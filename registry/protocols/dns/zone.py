@@ -89,7 +89,7 @@ Meaning = NamedInstances | _Node | _Apex | bytes | Lack
 
 
 class Zone:
-    """Resolves the names in the zone. All names are in lower case.
+    """Resolves the names in our DNS zone. All names are in lower case.
 
     Only the names of existing services and nodes are cached. Any client can make up
     other names, which would evict the real ones.
@@ -114,19 +114,23 @@ class Zone:
         soa = RecordSet([renderer.soa])
         self._apex = {SOA: soa, ANY: soa, NS: RecordSet([renderer.ns])}
         self._address = lru_cache(_LATEST)(self._render_address)
-        # Returns the labels of a wire-format name without the zone; see ``relative``.
+        # Returns the labels of a wire-format name without the DNS zone; see
+        # ``relative``.
         self.labels = lru_cache(_LATEST)(self._relative_labels)
         self.names: KnownNames[NamedInstances | _Node] = KnownNames()
         # Returns the cached result of ``look_up`` for a name, if it is still valid.
         self.known: Callable[[bytes], Meaning | None] = self.names.get
 
     def relative(self, labels: tuple[str, ...]) -> tuple[str, ...] | None:
-        """Return a name's labels without the zone; None if it is outside the zone."""
+        """Return a name's labels without our DNS zone.
+
+        Return None if the name is outside the zone.
+        """
         own = self._labels
         return labels[: -len(own)] if labels[-len(own) :] == own else None
 
     def look_up(self, name: bytes, own_address: bytes) -> Meaning:
-        """Resolve a name in the zone that is not in the cache (``known``)."""
+        """Resolve a name of our DNS zone after a miss in the cache (``known``)."""
         labels = self.labels(name)
         if not labels:
             return _Apex()
@@ -208,12 +212,12 @@ class Zone:
         return labels if NAME.fullmatch(labels[0]) and not is_parent else ()
 
     def own_labels(self, host: str) -> tuple[str, ...] | None:
-        """Return a host's labels if it names a service, node or address in our zone.
+        """Return a host's labels if it names a service, node or address in our DNS.
 
-        The datacenter and the zone are left out. Return None for other hosts, even
-        inside the zone: with the zone ``example.com``, another name server may know
-        ``db.example.com``. ``HOST@west`` is the host of a remote instance, and is
-        resolved as the datacenter west would resolve it.
+        The labels of the datacenter and of our DNS zone are left out. Return None for
+        other hosts, even inside the zone: with the zone ``example.com``, another name
+        server may know ``db.example.com``. ``HOST@west`` is the host of a remote
+        instance, and is resolved as the datacenter west would resolve it.
         """
         labels = self.relative(tuple(dns_name(plain_name(host)).split("."))) or ()
         datacenters = [datacenter_of(host) or self._datacenter]
@@ -227,7 +231,7 @@ class Zone:
         return inner
 
     def hosts_at(self, labels: tuple[str, ...], datacenter: str) -> tuple[str, ...]:
-        """Return the IP addresses and host names that a name in the zone points to.
+        """Return the IP addresses and host names that one of our DNS names points to.
 
         ``labels`` is a result of ``own_labels``.
         """

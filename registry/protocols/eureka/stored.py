@@ -117,7 +117,7 @@ def as_annotation(original: Original) -> tuple[str, str]:
 
 
 def original_of(described: InstanceDescription) -> Original | None:
-    """Return what the Eureka client sent, or None if another API registered it."""
+    """Return what the Eureka client sent, or None for another API's registration."""
     for key, value in described.annotations:
         if key == ANNOTATION:
             return _DECODER.decode(value)

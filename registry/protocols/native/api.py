@@ -113,7 +113,7 @@ ENDPOINTS = {one.operation: one for group in GROUPS for one, _ in group.declared
 
 
 def subjects() -> dict[str, list[Endpoint]]:
-    """Return the endpoints under each heading of the document, in their order."""
+    """Return the endpoints under each heading of the OpenAPI document, in order."""
     placed_after = {one.after: one for one in ENDPOINTS.values() if one.after}
     found: dict[str, list[Endpoint]] = {}
     for group in GROUPS:
@@ -126,7 +126,7 @@ def subjects() -> dict[str, list[Endpoint]]:
 
 @cache
 def description() -> dict[str, Any]:
-    """Return the OpenAPI document. Callers must not change it."""
+    """Return the OpenAPI document. The calling code must not change it."""
     return document(subjects())
 
 

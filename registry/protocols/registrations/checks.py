@@ -90,8 +90,8 @@ def _path(value: object, field: str, reading: _Checking) -> str:
 
 
 # ``other_words`` has the field names of Consul, Nomad, Kubernetes, docker compose,
-# Eureka and load balancers. In a check, such a name is translated to ours. Elsewhere,
-# it would only cause a suggestion.
+# Eureka and load balancers. In a check, such a name is translated to ours. In other
+# tables of fields, a name in ``other_words`` only makes us suggest the correct name.
 ROWS: Table = (
     Field(
         "kind",

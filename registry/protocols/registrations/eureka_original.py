@@ -1,6 +1,6 @@
 """The content of the annotation `eureka`.
 
-The annotation is stored in the Raft log, and links copy it to other datacenters.
+The annotation is stored in the Raft log, and is copied by links to other datacenters.
 """
 
 from collections.abc import Collection
@@ -75,7 +75,7 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return {field: url for field, url in urls.items() if url}
 
     def without_vips(self, barred: Collection[str]) -> Original:
-        """Return a copy without these VIP addresses, which are given in lower case."""
+        """Return these values without the given lower-case VIP addresses."""
         plain, secure = (
             ",".join(v for v in vips.split(",") if v.strip().lower() not in barred)
             for vips in (self.vip_address, self.secure_vip_address)

@@ -226,8 +226,8 @@ def _was_ignored(field: str, reading: Registering) -> bool:
     """True if release 0.1.0 would have accepted this body, but ignored the field.
 
     That release knew only the documented spelling of each field. Now that we recognize
-    other spellings too, the field takes effect. It must not unlist the instances of a
-    client that has always used another spelling.
+    other spellings too, the field takes effect. That change must not unlist the
+    instances of a client that has always used another spelling.
     """
     return field not in reading.names and all(
         map(reading.names.__contains__, _REQUIRED)

@@ -105,7 +105,8 @@ class Changes(Listener):
         - If the service is blocked from its name, the service that had the name first
           gets the calls.
         - If ``shop:80`` exists here only because it fails over to another datacenter,
-          the name means our own ``shop`` with a port, as it would without that link.
+          the name means our own ``shop`` with a port, as it would without a link to
+          that datacenter.
         - A service named ``shop:80`` takes precedence over a newer ``shop`` only while
           it has an instance or a policy.
         """
@@ -221,7 +222,7 @@ class Changes(Listener):
         return "" if holder == former else former
 
     def _follow_policy(self, name: str) -> bool:
-        """Update our copy of a service's policy. Return True if it has changed."""
+        """Update a service's cached policy. Return True if it has changed."""
         record, former = self._catalog.policies.get(name), self._policies.get(name)
         if record is former:
             return False

@@ -78,8 +78,8 @@ def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
     Such retries are not allowed if the policy has its own retry rules, because every
     call that gets a 503 could then be retried at the canary. Nor are they allowed if
     the policy has a timeout, because every slow call could then be retried there. With
-    consistent hashing they would be useless, because calls reach a backup only after an
-    ejection.
+    consistent hashing they would be useless, because calls reach a backup priority only
+    after an ejection.
     """
     is_split = any(0 < one.pct < 100 for route in policy.routes for one in route.split)
     is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
@@ -100,8 +100,8 @@ def cluster(
     """Return a cluster. Its endpoints resource has the same name.
 
     ``protocols`` are those that the service's instances speak. ``spans_zones`` means
-    that the client has a zone, and the instances are in several. ``is_remote`` means
-    that the calls go to another datacenter's instances, which have no breakers.
+    that the client has a zone, and the instances are in several zones. ``is_remote``
+    means that the calls go to another datacenter's instances, which have no breakers.
     """
     document: Document = {
         "@type": ResourceType.CLUSTER.value,
@@ -160,10 +160,11 @@ def for_websockets(document: Document) -> Document:
     instances, and so end their sessions. The WebSocket cluster therefore ignores broken
     connections.
 
-    The WebSocket cluster exists next to the normal cluster, which has a drawback. After
-    5xx responses, an instance may be ejected in one cluster but not in the other, and
-    Socket.IO then stays with polling. An Envoy without sticky routes gets no WebSocket
-    clusters, so that its WebSockets avoid a crashed instance immediately.
+    The WebSocket cluster exists next to the normal cluster. Having two clusters has a
+    drawback. After 5xx responses, an instance may be ejected in one cluster but not in
+    the other, and Socket.IO then stays with polling. An Envoy without sticky routes
+    gets no WebSocket clusters, so that its WebSockets avoid a crashed instance
+    immediately.
     """
     document["alt_stat_name"] = by_position(document["name"]) + WEBSOCKET
     document["name"] += WEBSOCKET
@@ -381,7 +382,7 @@ def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:
 def _hashes_with_backups(policy: Policy, spans_zones: bool) -> bool:
     """True if a policy uses consistent hashing and has backup priorities.
 
-    Retries can never reach those backups, because Envoy's hashing ignores
+    Retries can never reach those priorities, because Envoy's hashing ignores
     ``retry_priority``.
     """
     has_backups = spans_zones or policy.failover or any(r.split for r in policy.routes)

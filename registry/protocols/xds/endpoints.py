@@ -78,7 +78,7 @@ def without_endpoints(cluster: str) -> Resource:
 class Endpoints:
     """Builds endpoints in two steps: ``priorities``, then ``document``.
 
-    Between the steps, the caller may wait for host names to be resolved.
+    Between the steps, the calling code may wait for host names to be resolved.
     """
 
     def __init__(
@@ -155,8 +155,9 @@ class Endpoints:
     ) -> list[list[Part]]:
         """Return the priorities for one share of a route's traffic split.
 
-        A client switches to a backup priority after only a few failures. Backups
-        therefore never include risky instances, such as the canary of another share.
+        A client switches to a backup priority after only a few failures. Backup
+        priorities therefore never include risky instances, such as the canary of
+        another share.
         """
         priorities: list[list[Part]] = []
         served: set[str] = set()
@@ -203,9 +204,10 @@ class Endpoints:
         return []
 
     async def _first_group(self, at: Destination, share: int) -> Group | None:
-        """Return a share's instances, or else those of the first substitute share.
+        """Return the instances of one share of a traffic split.
 
-        This is the first item of ``at.groups``, but with a pause before each search.
+        If the share has none, return those of the first substitute share. The result is
+        the first item of ``at.groups``, but with a pause before each search.
         """
         for one in (share, *at.split.substitutes):
             await self._lane.pause()
@@ -225,7 +227,7 @@ class Endpoints:
             scale = _WEIGHT_SUM * part.pct / 100 / total if is_scaled else 1
             async for some in self._lane.slices(found.items()):
                 for address, (zone, weight, identity) in some:
-                    # An instance may be in several shares.
+                    # An instance may be in several shares of a traffic split.
                     _, sub_zone, so_far, _ = targets.get(address, ("", "", 0, ""))
                     # gRPC reconnects if a sub-zone's name changes, so the name uses the
                     # unscaled weight.
@@ -277,8 +279,9 @@ class Endpoints:
                 locality = ("", "") if is_ring else (zone, sub_zone if is_grpc else "")
                 endpoint = _endpoint(*address, weight)
                 # An Envoy that has not set OPT_IN_KEY calls https instances without
-                # TLS, and fails. Such instances get no label for the access log, so
-                # that those failures do not count against them.
+                # TLS, and fails. For such an Envoy, we give https instances no label
+                # for the access log, so that the failed calls do not count against the
+                # instances.
                 if not is_grpc and (caller.has_opted_in or not host):
                     endpoint["metadata"] = endpoint_metadata(label)
                     if host:

@@ -73,5 +73,5 @@ class KeyWritePaths:
         return boolean_reply(code is Code.OK)
 
     async def without_key(self, _request: Request) -> Answer:
-        """Refuse a write to ``/v1/kv``. Only ``/v1/kv/`` addresses all keys."""
+        """Refuse a write to ``/v1/kv``. The path for all keys needs a final slash."""
         raise InvalidField("Missing key name: write /v1/kv/KEY", field="key")

@@ -45,8 +45,8 @@ def patterns(request: Request, permission: Permission) -> tuple[str, ...]:
 def is_hidden(request: Request, prefix: str) -> bool:
     """True if the client's permissions cover no key that could have this prefix.
 
-    In that case the response's index must not depend on the keys under the prefix
-    either, because the index would reveal which keys exist.
+    The client then gets no keys. The response's index must not depend on the keys under
+    the prefix either, because the index would reveal which keys exist.
     """
     readable = patterns(request, Permission.READ_KEYS)
     is_partly_readable = any(pattern.startswith(prefix) for pattern in readable)

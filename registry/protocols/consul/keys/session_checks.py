@@ -1,4 +1,4 @@
-"""Finds the checks named by a new session, which ends when they fail.
+"""Finds the checks that a new session names. The session ends when they fail.
 
 A session's dependency on a check is called a tie. A session is only tied to a check on
 its own node or machine. If it were tied to another machine's check with the same id,

@@ -24,7 +24,7 @@ AGENT_CHECK = "serfHealth"
 def terms_of(document: Document, owner: str) -> Terms:
     """Parse the settings of a new session. Raises subclasses of BadRequest.
 
-    The field ``ties`` is left empty: the caller looks up the session's checks.
+    The field ``ties`` is left empty: the calling code looks up the session's checks.
     """
     judge_session(document)
     behavior, ttl_text = _text(document, "Behavior"), _text(document, "TTL")

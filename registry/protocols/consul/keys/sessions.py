@@ -70,8 +70,9 @@ class SessionPaths:
             ends_with_node=ends_with_node(terms, context, is_own_node=bool(own_node)),
             user=user_of(request),
         )
-        # The warnings go only into a header. Clients expect no extra field in the body,
-        # and `GET /why` can be read by clients that have no permission for keys.
+        # The warnings go only into a header. They are not in the body, because clients
+        # expect no extra field there. They are not recorded for `GET /why`, because
+        # clients that have no permission for keys can read that path.
         headers = tuple(header_of(bounded(warnings)).items())
         return json_reply(request, {"ID": session_id}, headers)
 

@@ -51,7 +51,7 @@ class _Rendering:
     def steps(self) -> Iterator[int]:
         """Serialize one piece per step, and yield its size in bytes.
 
-        Several callers may iterate at the same time: each step adds the next piece.
+        Several tasks may iterate at the same time: each step adds the next piece.
         """
         while not self.is_done:
             piece, self.rest_at = next(self.pieces_from(self.rest_at))

@@ -78,7 +78,8 @@ class AnswerItems:
     def put(self, key: InstanceKey, entry: ServiceEntry | None) -> Iterator[None]:
         """Add or update an instance, or remove it if ``entry`` is None.
 
-        Yields after each instance that it serializes, so that the caller can pause.
+        Yields after each instance that it serializes, so that the calling code can
+        pause.
         """
         if self._query.has_last_resort:
             had_choice = bool(self._callable)

@@ -165,9 +165,9 @@ def _service(registration: Registration) -> Document:
     meta = {key: as_text(value) for key, value in registration.metadata.items()}
     for name, text in labels_of(registration).items():
         meta.setdefault(name, text)
-    # Spring Cloud Consul reads this key to choose HTTPS. It is not added for services
-    # that were registered through Consul's API, whose clients expect their metadata
-    # back unchanged.
+    # Spring Cloud Consul reads the metadata key `secure` to choose HTTPS. That key is
+    # not added for services that were registered through Consul's API, whose clients
+    # expect their metadata back unchanged.
     if scheme_of(registration) == "https" and registration.protocol != "consul":
         meta.setdefault("secure", "true")
     warning = annotations.text(registration, annotations.WARNING_WEIGHT)

@@ -1,4 +1,4 @@
-"""A snapshot of an instance, with everything that Consul's documents show about it."""
+"""An instance at one moment, with everything that Consul's documents show about it."""
 
 from collections.abc import Iterator
 
@@ -14,7 +14,7 @@ from registry.state.catalog.views import Catalog, is_listed
 
 
 class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
-    """An immutable snapshot of an instance, which can be rendered later.
+    """An instance's state at one moment. It is immutable, and can be rendered later.
 
     A machine's record is also represented as an entry, without a service.
     """
@@ -121,9 +121,10 @@ def agent_entry(name: str, address: str) -> ServiceEntry:
 
 
 def keys_on(catalog: Catalog, node: str) -> Iterator[InstanceKey]:
-    """Yield the key of each instance or machine record that may be on a node.
+    """Yield the catalog key of each instance or machine record that may be on a node.
 
-    The caller may await while iterating, but may then miss keys that change meanwhile.
+    The calling code may await while iterating, but may then miss keys that change
+    meanwhile.
     """
     named: set[InstanceKey] = set()
     for service_id in list(catalog.instances.annotated.of(annotations.NODE, node)):

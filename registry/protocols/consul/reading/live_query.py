@@ -5,9 +5,9 @@ The index is a Raft index, so it means the same on every replica.
 
 1. A response with index i guarantees that the response was the same at every index from
    i until now.
-2. A query receives each change with a snapshot of the instance, and compares its
-   response before and after the change. It therefore knows the last index at which the
-   response changed, even if a later change undid that change.
+2. A query receives each change with the instance's state at that moment, and compares
+   its response before and after the change. It therefore knows the last index at which
+   the response changed, even if a later change undid that change.
 3. A newly loaded query does not know when its response last changed. It knows only an
    upper bound, its ``ceiling``: the index of the last change of any service that it
    covers. A new query uses the ceiling as its index. If that is too high, a client gets
@@ -68,8 +68,8 @@ MAX_WOKEN = 200
 _NO_BODY = SharedBody(())
 
 Change = tuple[InstanceKey, ServiceEntry | None]
-# A generator that works in small steps. It yields True when the caller should give
-# control back to the event loop.
+# A generator that works in small steps. It yields True when the calling code should
+# give control back to the event loop.
 Steps = Iterator[bool | None]
 
 
@@ -198,7 +198,7 @@ class LiveQuery:
     def step(self) -> bool:
         """Do a few microseconds of work.
 
-        Return True if the caller should now yield to the event loop.
+        Return True if the calling code should now yield to the event loop.
         """
         if self._round is None:
             self._round = self._catch_up()

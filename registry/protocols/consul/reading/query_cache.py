@@ -422,8 +422,8 @@ class QueryCache(Listener):
     def _work_on(self, live: LiveQuery, has_time: Callable[[], bool]) -> bool:
         """Run a query's steps while there is time, but at least one step.
 
-        Return True if many requests were woken, so the caller should yield to the event
-        loop.
+        Return True if many requests were woken, so the calling code should yield to the
+        event loop.
         """
         before, has_woken_many = live.size_bytes, False
         is_new = not (live.is_loaded or live.watchers)

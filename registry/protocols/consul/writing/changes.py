@@ -207,7 +207,7 @@ def _kept_checks(
 
 
 def _not_renamed(kept: list[NamedCheck], service: SentService) -> list[NamedCheck]:
-    """Remove the checks from ``kept`` whose default id has changed.
+    """Return ``kept`` without the checks whose default id has changed.
 
     For example, ``service:ID`` becomes ``service:ID:1`` when a second check is added.
     No client would report results for the old id.

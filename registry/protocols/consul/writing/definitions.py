@@ -28,7 +28,7 @@ from registry.support.wording.redaction import (
 MAX_BYTES = 4_096
 # Go's longest duration.
 _LONGEST_S = 2**63 // 10**9
-# This text is stored in the log, so it never changes.
+# This text is stored in the Raft log, so it must never change.
 _DEFINED_AS = "defined as "
 
 

@@ -79,14 +79,15 @@ _FOLDED = _Folded()
 
 
 def key_set(keys: Iterable[str]) -> frozenset[str]:
-    """Prepare keys for ``has_any`` and ``keys_beside``."""
+    """Prepare field names for ``has_any`` and ``keys_beside``."""
     return frozenset(_FOLDED[key] for key in keys)
 
 
 class Document:
     """One JSON object of a request body.
 
-    Its methods take keys as Consul's documentation spells them, and raise InvalidField.
+    Its methods take field names as Consul's documentation spells them, and raise
+    InvalidField.
     """
 
     def __init__(self, sent: Fields, prefix: str = "", warn: Warn = ignore) -> None:
@@ -144,8 +145,8 @@ class Document:
     def skip_if(self, key: str, value: object) -> None:
         """Mark a field as read if it equals ``value``.
 
-        We use ``value`` whatever the client sends, so a field with that value needs no
-        warning.
+        We always use ``value``, regardless of what the client sends, so a field with
+        that value needs no warning.
         """
         if self._values.get(_FOLDED[key]) == value:
             self.skip(key)
@@ -173,9 +174,9 @@ class Document:
         return self._values.get(_FOLDED[key])
 
     def keys_beside(self, known: frozenset[str]) -> list[str]:
-        """Return the keys that have a value but are not in ``known``.
+        """Return the fields that have a value but are not in ``known``.
 
-        The keys are spelled as the client sent them.
+        Their names are spelled as the client sent them.
         """
         if known.issuperset(self._values):
             return []
@@ -225,7 +226,7 @@ class Document:
     def seconds(self, key: str, low_s: float, high_s: float) -> float:
         """Return a duration; 0 if it is absent or negative.
 
-        As in Consul, a shorter duration is raised to ``low_s``.
+        As in Consul, a positive duration below ``low_s`` is raised to ``low_s``.
         """
         if (value := self.get(key)) is None:
             return 0.0

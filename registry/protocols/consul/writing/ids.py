@@ -349,7 +349,7 @@ def _services_named_in(check_id: str) -> tuple[str, ...]:
 
 
 def has_ended(scope: Scope, consul_id: str, client: Client) -> bool:
-    """True if the client's registration has ended, so that it must register again."""
+    """True if a client must register again because its registration has ended."""
     if scope.tombstones(private_id(consul_id, client)):
         return True
     ended = scope.tombstones(plain_id(consul_id))

@@ -123,7 +123,7 @@ def _waits_for_checks(
     That is the case if the service has checks, and one of the machine's ``records``
     keeps the service out of lookups. Those records are removed with the machine's last
     instance. If the service were deregistered now, its program could register again
-    after that, and would be listed.
+    once the records are gone, and would be listed.
     """
     ids = {record.service_id for record in records}
     return bool(service.checks) and any(

@@ -64,7 +64,7 @@ async def check_owner(
     allows_replaced: bool = False,
     revives: bool = False,
 ) -> Registration:
-    """Return the registration, or the record of a machine, that has a check.
+    """Return the owner of a check: a registration or a machine record.
 
     Set ``revives`` if the request proves that the service is alive, like a heartbeat. A
     registration that lost its address to another service is then restored.
@@ -216,7 +216,7 @@ def record_with(writer: Writer, check_id: str) -> Registration | None:
 
 
 def guests(writer: Writer) -> list[Registration]:
-    """Return the registrations on the client's node that the client may change."""
+    """Return the registrations that the client may change on its node."""
     found = writer.client.registrations(writer.catalog)
     return [guest for guest in found if writer.scope.covers(guest.name)]
 

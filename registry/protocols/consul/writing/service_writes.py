@@ -98,7 +98,7 @@ async def try_to_register(
 
 
 def _neighbours(writer: Writer, request: RegistrationRequest) -> set[str]:
-    """Return the other services at the address that the request may replace."""
+    """Return the other services that the request may replace at its address."""
     if not (writer.registrar.settings.exclusive and writer.permissions.covers_all()):
         return set()
     names = writer.catalog.instances.addresses.services_at(request.host, request.port)
@@ -129,9 +129,9 @@ def _warn_if_elsewhere(
 ) -> None:
     """Warn if the host changed: the service moved, or two machines share an id."""
     if canonical_host(replaced.host) != canonical_host(new.host):
-        # Suggest the remedy in `_OR_AGENTS` only if the old registration came from
-        # Consul's API. A registration from the native API is replaced even if it has a
-        # check.
+        # `_OR_AGENTS` suggests, among other things, adding a check. Suggest that only
+        # if the old registration came from Consul's API, because a registration from
+        # the native API is replaced even if it has a check.
         is_consuls = annotations.text(replaced, annotations.ORIGIN)
         remedy = "an ID of its own" + (_OR_AGENTS if is_consuls else "")
         writer.warn(

@@ -135,9 +135,9 @@ def checked_service(definition: Document) -> str:
 
 
 def _node(body: Document) -> Node:
-    # Release 0.2.0 accepted any value for these two fields, so an invalid value must
-    # not be an error. We just do not mark the field as read, and unread fields cause a
-    # warning.
+    # Release 0.2.0 accepted any value for `ID` and `TaggedAddresses`, so an invalid
+    # value must not be an error. We just do not mark the field as read, and unread
+    # fields cause a warning.
     node_id, tagged = body.peek("ID"), body.peek("TaggedAddresses")
     if _is_short_text(node_id):
         body.skip("ID")

@@ -1,4 +1,4 @@
-"""Finds the fields in a body that Consul's API does not have. No I/O.
+"""Checks a body for fields that Consul's API does not have. No I/O.
 
 If we ignored a mistyped ``Check``, the service would stay listed forever. If we ignored
 a mistyped ``ServiceID``, the request would deregister a whole node. An unknown field

@@ -24,7 +24,7 @@ FINALIZE = "`registry upgrade finalize`"
 class Writer(BaseWriter):
     """Writes to the catalog for one request, with its permissions and its deadline.
 
-    Callers check the client's permissions before they write.
+    The calling code must check the client's permissions before it writes.
     """
 
     def __init__(

@@ -85,7 +85,7 @@ class Answers:
         self._large = asyncio.Semaphore(MAX_LARGE)
 
     async def get(self, query: Query) -> RenderedList:
-        """Return an up-to-date list. The caller sets a deadline.
+        """Return an up-to-date list. The calling code sets a deadline.
 
         Raises Overloaded.
         """

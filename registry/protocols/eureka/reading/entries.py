@@ -1,4 +1,4 @@
-"""Snapshots of instances, as Eureka's clients see them."""
+"""The states of instances, as Eureka's clients see them."""
 
 from collections.abc import Callable
 
@@ -29,7 +29,7 @@ _NOT_LISTED = {
 
 
 class Sighting(msgspec.Struct, frozen=True, gc=False):
-    """An immutable snapshot of an instance in the catalog. It is cheap to create."""
+    """An instance's state at one moment. It is immutable and cheap to create."""
 
     instance: Instance
     is_listed: bool = False

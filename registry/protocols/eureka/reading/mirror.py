@@ -292,7 +292,7 @@ class Mirror(Listener):
         """Record an instance as deleted.
 
         An instance from another datacenter is recorded under the local service's name,
-        because clients may have seen it there during a failover.
+        because clients may have seen the instance under that name during a failover.
         """
         names = (entry := entry_of(Sighting(instance), -inf)).names
         if is_remote(names.service):

@@ -68,7 +68,7 @@ class Reads:
         ]
 
     async def run(self) -> None:
-        """Follow the catalog from the first read on, until cancelled."""
+        """Follow the catalog until cancelled, starting when a client first reads."""
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._mirror.run())

@@ -73,13 +73,13 @@ class _Lease:
 
 
 class _Object:
-    """One object of the body. Its keys are found in any letter case."""
+    """One object of the body. Its field names are matched in any letter case."""
 
     def __init__(self, value: object, warn: Warn, name: str = "") -> None:
         self._prefix = name and f"{name}."
         self._warn = warn
         self._sent = _mapping(value, name, warn)
-        # The keys that the parser has read so far, in lower case.
+        # The field names that the parser has read so far, in lower case.
         self._known = {"@class"}
         pairs = self._sent.items()
         # Steeltoe sends both overriddenStatus and overriddenstatus, so a null must not
@@ -271,7 +271,7 @@ def _original(sent: _Object, lease: _Lease, app_in_path: str, warn: Warn) -> Ori
     center_name, center_metadata = _data_center(center)
     instance_id, alias = _ids(sent, host_name, center_name)
     if center_name == "Amazon":
-        # Eureka adds this key too.
+        # Eureka's server also adds `instance-id` to this metadata.
         center_metadata.setdefault("instance-id", instance_id)
     (port, is_enabled), (secure_port, is_secure) = _ports(sent, warn)
     sid = sent.text_if_valid("sid")

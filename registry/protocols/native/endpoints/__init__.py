@@ -17,7 +17,8 @@ from registry.protocols.native.messages import parameters
 from registry.protocols.native.problems import Problems
 from registry.wire.fields import Schema, Table
 
-# The name of the policy's schema. Both request bodies and responses use that schema.
+# The name of the policy's JSON schema. Both request bodies and responses use that
+# schema.
 POLICY = "Policy"
 # Describes a response body: one type, or a tuple of possible types. A string is either
 # a content type or POLICY.

@@ -52,7 +52,7 @@ _CANARY: Problems = (
 
 
 class CanaryApi(Endpoints):
-    """Handlers for the steps of a release."""
+    """Handlers for the steps of a canary release."""
 
     subject = "Picking"
 

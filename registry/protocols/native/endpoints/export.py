@@ -70,8 +70,8 @@ class ExportApi(Endpoints):
             rewound=is_rewound,
             complete=page.is_complete,
             denied=scope.denied(),
-            # The addresses are already serialized, because their size decided where the
-            # page ends.
+            # The addresses are already serialized, because their size decided how many
+            # fit into this response.
             addresses=cast(list[ExportedAddress], [*map(msgspec.Raw, page.addresses)]),
         )
         headers = {INDEX_HEADER: str(page.cursor.seen)}

@@ -28,7 +28,7 @@ from registry.state.keys.records import Pair, Session
 from registry.wire.keys import KeyFolder, KeyHolder, KeyName, Keys, KeySession, Sessions
 from registry.wire.times import time_of
 
-# The default number of items on a page.
+# The default number of items in one response.
 SHOWN = 100
 # A response names at most this many keys of each session.
 MAX_NAMED_KEYS = 10

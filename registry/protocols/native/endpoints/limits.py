@@ -25,7 +25,7 @@ MAX_LABEL_FOLDERS, MAX_LABEL_CHARS = 2, 100
 
 
 class LimitsApi(Endpoints):
-    """Shows the shared limits as this replica sees them, also without a leader."""
+    """Shows the shared limits as this replica sees them, even without a leader."""
 
     subject = "Shared limits"
 

@@ -171,7 +171,8 @@ class MachinesApi(Endpoints):
         """Warn about the effects of a maintenance.
 
         The maintenance may leave a service without healthy instances. It may also miss
-        some of the machine's services, because the client may not register them.
+        some of the machine's services, because the client has no permission to register
+        them.
         """
         sees, permissions = seen_by(request), Permissions(request)
         if empty := self._context.discovery.none_healthy(filter(sees, covered)):

@@ -79,7 +79,7 @@ from registry.wire.policies import (
 from registry.wire.times import time_of
 from registry.wire.versions import feature_is_off
 
-# The default number of policies on a page.
+# The default number of policies in one response.
 SHOWN = 100
 # Fields that a response has in addition to the policy.
 _ANSWERED = Names((*PolicyHeader.__struct_fields__, "warnings"))
@@ -242,7 +242,8 @@ class PolicyApi(Endpoints):
         )
         headers = age_headers(await context.reach(consistency))
         judge_again(request)
-        # The response reveals whether the failover services have instances.
+        # Require `discover` for the failover services too, because the response reveals
+        # whether they have instances.
         permit(request, Permission.DISCOVER, *policy.failover)
         headers[INDEX_HEADER] = str(context.catalog.index)
         strategy = context.config.load_balancing.strategy

@@ -199,8 +199,8 @@ class PurgeApi(Endpoints):
     def _items(self, request: web.Request, kind: str) -> Iterator[_Item | None]:
         """Yield all items of a kind, with None for those the client may not remove.
 
-        Each loop iterates over a copy of its collection, because the caller awaits
-        between items.
+        Each loop iterates over a copy of its collection, because the calling code
+        awaits between items.
         """
         context, catalog = self._context, self._context.catalog
         at_ms, services = context.clock.wall_ms(), catalog.instances.services

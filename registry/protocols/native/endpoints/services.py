@@ -158,10 +158,10 @@ class ServicesApi(Endpoints):
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
 
     async def _lookup_suffix(self, name: str, wanted: InstanceFilter) -> str:
-        """Return the suffix under which a lookup is recorded: tags or ``UNMATCHED``.
+        """Return the suffix under which a lookup is recorded.
 
-        A lookup is unmatched if the service is failed over, and no instance fits the
-        filter.
+        The suffix normally holds the wanted tags. It is ``UNMATCHED`` if the service
+        has failed over, and no instance fits the filter.
         """
         catalog = self._context.catalog
         if (wanted.labels or wanted.metadata) and name in catalog.failovers.entries:

@@ -58,7 +58,7 @@ from registry.wire.cluster import SnapshotSaved
 # The most concurrent downloads. Each download keeps a version of the catalog in memory
 # until the client has read the snapshot.
 MAX_AT_ONCE = 2
-# The timeout for encoding one piece of the file and sending it to the client.
+# The timeout for encoding one piece of a snapshot and sending it to the client.
 PIECE_WITHIN_S = 30.0
 WHOLE_WITHIN_S = 1_800.0
 # The timeout for storing a backup's time in the catalog. It is short, because the

@@ -26,7 +26,7 @@ SHOWN_STATES = 100
 
 
 class StatesApi(Endpoints):
-    """Handlers for states and expectations."""
+    """Handlers for the states of services, and their expected numbers of instances."""
 
     subject = "Outages and callers"
 
@@ -102,7 +102,10 @@ class StatesApi(Endpoints):
         refused=(*problems.WRITE, InvalidField, ExpectationChanged),
     )
     async def remove(self, request: web.Request) -> web.Response:
-        """Remove the expectation. This also succeeds if there is none."""
+        """Remove the expected number of instances.
+
+        This succeeds even if none is set.
+        """
         return await self._declare(request, parameters.NAME.read(request), None)
 
     async def _declare(

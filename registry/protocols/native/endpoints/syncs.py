@@ -470,6 +470,6 @@ def _permit(request: web.Request) -> None:
 def _page_of(
     names: Iterable[str], page: options.Page
 ) -> tuple[list[str], str | UnsetType]:
-    """Return the names of a page, and the field ``next`` if there are more."""
+    """Return the names for one response, and the field ``next`` if there are more."""
     found = nsmallest(page.limit + 1, (name for name in names if name > page.after))
     return found[: page.limit], found[-2] if len(found) > page.limit else UNSET

@@ -102,7 +102,8 @@ def _instance(
     """Convert an instance for the export. Return None if it is not exported.
 
     An instance or a tag is left out if it is blocked, meaning that another service had
-    the name first. In the other datacenter, nothing would block their copies.
+    the name first. If we exported such an instance or tag, nothing would block it in
+    the other datacenter.
     """
     r = instance.registration
     barred = {bar.tag for bar in r.bars if bar.name == r.name}

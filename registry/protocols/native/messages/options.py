@@ -64,7 +64,7 @@ MAX_PAGE = 1_000
 # The default limits of ``GET /refusals`` and ``GET /history``.
 SHOWN_REFUSALS = 100
 SHOWN_CHANGES = 50
-# The default limit of a page of registrations.
+# The default number of registrations in one response.
 SHOWN_REGISTRATIONS = 100
 
 DEFAULT_WAIT_S = 30.0
@@ -168,7 +168,8 @@ def instance_filter(url: URL, *, default_status: str) -> InstanceFilter:
     status = _STATUSES[found.pop("status", default_status)]
     labels = tuple((name, found.pop(name)) for name in LABEL_NAMES if name in found)
     wanted = InstanceFilter(status, labels=labels, **found)
-    # Return the shared object for a common filter, as its responses are cached.
+    # For a common filter, return the shared object, because the responses for that
+    # object are cached.
     return _CACHED.get(wanted, wanted)
 
 

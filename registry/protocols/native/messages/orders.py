@@ -1,8 +1,9 @@
 """Parses the bodies of operators' requests, such as drains and canary steps.
 
-This module also parses breaker actions, expectations and the undo of a policy. The time
-limit is called ``seconds`` for a drain, and ``limit_seconds`` for a breaker. Both
-requests also accept the other name.
+This module also parses breaker actions, a service's expected number of instances, and
+the undo of a policy. The time limit is called ``seconds`` for a drain, and
+``limit_seconds`` for a breaker. Drains and breaker actions also accept each other's
+name for it.
 """
 
 from registry.discovery.registration.drains import DrainRequest
@@ -146,7 +147,7 @@ def breaker(action: BreakerAction, body: bytes, warn: Warn = ignore) -> Order:
 
 
 def expectation(body: bytes, warn: Warn = ignore) -> int:
-    """Parse the body of an expectation; return the number of instances."""
+    """Parse a body that sets the expected number of instances; return that number."""
     sent, _ = _KNOWN_OF_EXPECTATION.renamed(optional_object(body), warn)
     instances: int = Reading(sent).values(_EXPECTATION)["instances"]
     return instances

@@ -118,7 +118,7 @@ def _first_tries(value: object, field: str, _: object) -> list[Tries]:
 
 
 # This field is not called ``latencies_ms``, because replicas of release 0.2.0 would
-# warn that this is a typo of ``latency_ms``.
+# warn that such a name is a typo of ``latency_ms``.
 _SAMPLE = Field(
     "sample_ms",
     Kind(_sample, list_schema(_LATENCY.schema, MAX_SAMPLE)),

@@ -173,7 +173,7 @@ class ServiceBodies:
     async def _build(
         self, key: Key, answer: ServiceAnswer, at_s: int, fields: render.FieldsOf
     ) -> Body:
-        """Build a large body, in a task of its own because several callers may wait."""
+        """Build a large body in its own task, because several requests may wait."""
         try:
             kept = self._kept.get(key)
             former: Fragments = kept.fragments if isinstance(kept, _LargeList) else {}

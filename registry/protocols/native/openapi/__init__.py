@@ -1,1 +1,1 @@
-"""Describes endpoints as an OpenAPI document, and renders that document as a page."""
+"""Describes endpoints as an OpenAPI document, and renders that document as HTML."""

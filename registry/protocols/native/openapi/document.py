@@ -84,7 +84,7 @@ _JSON, _PROBLEM = "application/json", "application/problem+json"
 
 
 def document(subjects: Mapping[str, Sequence[Endpoint]]) -> Schema:
-    """Return the document of these endpoints, which are grouped by their headings."""
+    """Return the OpenAPI document. ``subjects`` has the endpoints by heading."""
     paths: dict[str, Schema] = {}
     for tag, group in subjects.items():
         for endpoint in group:

@@ -155,7 +155,8 @@ class Feed:
         """
         found = await self._source.routed(name)
         event = await self._policies.event(name, found.policy)
-        # The event is large if thousands of instances are in slow start.
+        # Yield to the event loop, because the event is large if thousands of instances
+        # are in slow start.
         await self._lane.pause()
         head = data_of(event).removesuffix(b"}") + b',"instances":['
         return found.index, [head, *found.instances, b"]}"]

@@ -1,4 +1,4 @@
-"""Sends ``link`` events, which say how old another datacenter's copies are."""
+"""Sends ``link`` events, which give the age of the data from another datacenter."""
 
 from collections.abc import Iterable
 

@@ -62,8 +62,8 @@ class Conversation[R: Versioned]:
     def to_look_up(self) -> Iterator[tuple[ResourceType, Subscription[R]]]:
         """Yield the subscriptions in the order in which they must be looked up.
 
-        The caller must look up a subscription's stale names before it takes the next
-        subscription.
+        The calling code must look up a subscription's stale names before it takes the
+        next subscription.
         """
         for kind in (
             ResourceType.LISTENER,

@@ -21,8 +21,7 @@ from registry.wire.limits import LimitUse
 # The measured memory of a plain connection, a TLS connection, a stream, and one
 # subscribed resource name.
 PLAIN_BYTES, TLS_BYTES, STREAM_BYTES, NAME_BYTES = 20_000, 58_000, 36_000, 300
-# To free memory, we never end the streams of a user whose streams take at most this
-# many bytes.
+# If a user's streams take at most this many bytes, we never end them to free memory.
 LIGHT_BYTES = FEW_CONNECTIONS * (TLS_BYTES + STREAM_BYTES)
 # gRPC closes a connection at most this long after its last stream has ended.
 LINGERS_S = 2.0
