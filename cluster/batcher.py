@@ -9,7 +9,7 @@ the batcher had stopped waiting for that attempt.
 A log entry costs every replica the same, however many commands it contains. So after a
 large batch, the batcher pauses briefly, and lets the clients that it has just answered
 add their next commands. Without the pause, the clients would split into two groups that
-alternate, and would need twice as many entries.
+alternate, and the log would need twice as many entries.
 """
 
 import asyncio
@@ -42,9 +42,9 @@ SWEEP_S = 0.05
 # registrations or a dozen heartbeats.
 LARGE_BATCH_BYTES = 512
 # The pause after a large batch ends early once the queue reaches this fraction of the
-# former load. That load is the size of the batch plus the bytes that were queued when
-# it finished. Example: a batch of 800 bytes finishes while 200 bytes are queued. The
-# pause then ends as soon as 900 bytes are queued.
+# former load. The former load is the size of that batch plus the bytes that were queued
+# when the batch finished. Example: a batch of 800 bytes finishes while 200 bytes are
+# queued. The pause then ends as soon as 900 bytes are queued.
 ENOUGH_SHARE = 0.9
 # Longest pause after a large batch, as a share of the time that the batch took.
 PAUSE_SHARE = 0.25
@@ -333,7 +333,7 @@ class Batcher:
         return self._enqueue((), deadline_s)
 
     def raise_schema(self, schema: int) -> None:
-        """Make the next batches raise the agreed schema to ``schema``; 0 cancels."""
+        """Have the next batches raise the agreed schema to ``schema``; 0 means stop."""
         self._raise_to = schema
         if schema and self._flight is None and not self._closed:
             self._launch_soon()

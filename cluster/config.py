@@ -33,9 +33,9 @@ class Timing:
     marks_written_s: float = 10.0
     # How long a candidate accepts votes after it has sent its vote request. A replica
     # that lost its disk has forgotten its votes, so it waits this long before it joins,
-    # to let those votes expire. That is safe only if no replica accepts votes for
-    # longer than any other replica waits. So this time is part of the protocol: it is
-    # the same in all releases, and nothing may change it.
+    # to let those votes expire. That is safe only if each replica's wait is at least as
+    # long as the time for which any candidate accepts votes. So this time is part of
+    # the protocol: it is the same in all releases, and nothing may change it.
     vote_counts_s: float = 1.8
     # The largest lag at which a follower still counts as up to date ("near").
     near_s: float = 2.0
@@ -84,13 +84,14 @@ class Limits:
     # the last snapshot.
     snapshot_log_max_bytes: int = 64 * MIB
     # Some old entries are kept although a snapshot covers them, so that a follower that
-    # is a little behind needs no snapshot. These are the limits on their number and on
-    # their size. Both limits apply.
+    # is a little behind needs no snapshot. These are the limits on the number and the
+    # total size of those entries. Both limits apply.
     trailing_entries: int = 1_000
     trailing_bytes: int = 16 * MIB
-    # A leader keeps more log for a follower that needs it, up to this limit. It keeps
-    # CATCH_UP_RATIO times the last snapshot's size or ``snapshot_log_min_bytes``,
-    # whichever of the two is larger. A follower that needs more gets a snapshot.
+    # A leader keeps more log for a follower that needs it. The amount is CATCH_UP_RATIO
+    # times the larger of two sizes: the last snapshot's size, and
+    # ``snapshot_log_min_bytes``. It never exceeds this limit. A follower that needs
+    # more gets a snapshot.
     catch_up_max_bytes: int = 256 * MIB
     # With less free disk space than this, writes are refused with DiskLow, and a leader
     # hands over its leadership.
@@ -122,10 +123,10 @@ class ClusterConfig:
     # each handshake, since the address in the peers' settings may be outdated.
     address: str = ""
     # ``may_be_large(command, agreed_schema)`` says whether a command may exceed
-    # ``Limits.command_bytes``. Older versions have a lower limit on message sizes. So
-    # the function must return False while the agreed schema still allows a member to
-    # run such a version. Such a member would close the connection when it receives the
-    # large command.
+    # ``Limits.command_bytes``. Older versions have a lower limit on message sizes, and
+    # would close the connection on receiving the large command. So the function must
+    # return False while the agreed schema still allows a member to run an older
+    # version.
     may_be_large: Callable[[bytes, int], bool] = none_is_large
     # Once the members have agreed on this schema, the cluster may have more than five
     # members. Older versions support only five (FORMER_MAX_MEMBERS).

@@ -40,7 +40,7 @@ MAX_SEARCHED_ENTRIES = 64
 
 
 def before_start(config: ClusterConfig, *, stopping: bool) -> ClusterView:
-    """Return the status of a replica that still reads its disk."""
+    """Return the status of a replica that is still reading its disk."""
     return ClusterView(
         node_id=config.node_id,
         cluster_id="",
@@ -92,7 +92,7 @@ def describe(
     members = sorted([me, *node.peers.status()], key=lambda one: one.node_id)
     for place, member in enumerate(members):
         votes, trouble = member.node_id in voters, _trouble(node, member.node_id)
-        # Copying is slow, so copy only the members that change.
+        # Copying a `MemberView` is slow, so copy only those that change.
         if (votes, trouble) != (member.votes, member.trouble):
             members[place] = replace(member, votes=votes, trouble=trouble)
     waiting_code, waiting_for = _waiting_for(node)
@@ -165,7 +165,7 @@ def _state_age_s(node: RaftNode) -> float | None:
 
 
 def _trouble(node: RaftNode, peer: str) -> Trouble | None:
-    """Say why a member and this replica refuse to connect, if they do."""
+    """If the handshake with a member was refused by either side, say why."""
     reason = node.peers.refusal_of(peer)
     if not reason:
         return None
@@ -245,7 +245,8 @@ def _is_alone_in_cluster(node: RaftNode) -> bool:
 def _degraded(node: RaftNode) -> tuple[str, ...]:
     codes, identity = set(node.peers.refusals().values()), node.identity
     # Ignore handshakes that were refused because one side was removed from the cluster.
-    # That member may have been added again, and the other side may not know it yet.
+    # The removed member may have been added again without the other side knowing it
+    # yet.
     codes -= {REMOVED, "left"}
     codes.discard(OTHER_HISTORY)
     # Report conflicting logs as our own problem only if this replica must wait for an
@@ -277,7 +278,7 @@ def _degraded(node: RaftNode) -> tuple[str, ...]:
 
 
 def counters(node: RaftNode) -> dict[str, float]:
-    """Return counts since the start, and sizes on the disk, for the metrics."""
+    """Return the metrics: counters since the start, and sizes on the disk."""
     newest, room = node.compaction.newest, node.room
     free = {"disk_free_bytes": room.free_bytes, "disk_free_inodes": room.free_inodes}
     looked_at = {name: left for name, left in free.items() if left is not None}

@@ -29,7 +29,7 @@ class Refused(ClusterError):
 
 
 class NoLeader(Refused):
-    """There was no leader, or it could not be reached, until the deadline."""
+    """No leader existed or could be reached before the deadline."""
 
 
 class Overloaded(Refused):
@@ -69,7 +69,7 @@ class NoSuchMember(ChangeRefused):
 
 
 class AskAnother(ChangeRefused):
-    """This replica cannot see whether the change succeeds; ask another member."""
+    """This replica cannot tell if the membership change succeeds; ask another."""
 
 
 class OutcomeUnknown(ClusterError):

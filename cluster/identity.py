@@ -14,8 +14,8 @@ from msgspec import UNSET, UnsetType
 
 from cluster.members import Members
 
-# The format version of log segments, snapshots, and handshake messages (hellos).
-# Readers accept this version and older ones.
+# The format version of log segments, snapshots, and handshake messages (hellos). When
+# reading them, we accept this version and older ones.
 FORMAT_VERSION = 1
 
 _RESTORED = re.compile(r"[0-9a-f]{16}-([0-9a-f]{1,16})")

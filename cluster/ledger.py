@@ -4,8 +4,8 @@
    in the log several times. The ledger applies each number once. It remembers the
    outcomes of the last batches of each replica, and returns them for later duplicates.
    These outcomes are part of the replicated state.
-2. The running CRC covers all outcomes. Replicas compare it to prove that their states
-   are equal.
+2. The running CRC covers all outcomes. Replicas compare their CRCs to prove that their
+   states are equal.
 """
 
 import struct
@@ -23,14 +23,14 @@ from cluster.state_machine import (
     UnknownCommand,
 )
 
-# The newest format that this version understands for the ledger's part of a snapshot.
+# The newest format of the ledger's part of a snapshot that this version can read.
 FORMAT = 1
 REMEMBERED_BATCHES = 16
 # To detect duplicates, the ledger remembers the batches from this many process runs
 # (incarnations) of each replica. That is enough, since a duplicate is not delayed
 # across several restarts of its sender.
 REMEMBERED_INCARNATIONS = 4
-# The largest chunk of the ledger's own part of a snapshot.
+# The size limit of a chunk in the ledger's own part of a snapshot.
 PIECE_BYTES = 512 * 1024
 CHECK_EVERY = 16
 CHECKS_KEPT = 256
@@ -92,7 +92,7 @@ def encode_batch(batch: Batch) -> bytes:
 
 
 def raises_schema(entry: bytes) -> bool:
-    """True if a log entry raises the schema that the members have agreed on."""
+    """True if a log entry increases the agreed schema version."""
     return entry[:1] == REGULAR and _batch_decoder.decode(entry[1:]).raise_to > 0
 
 

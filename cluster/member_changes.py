@@ -2,8 +2,8 @@
 
 Any replica accepts such a request, and the leader decides on it. Member lists are
 numbered, and the leader appends only the list with the next number, so a request can be
-repeated safely. Each attempt reads the committed list, and proposes the change if it is
-still missing.
+repeated safely. Each attempt reads the committed list, and proposes the change if that
+list does not have it yet.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ class Barrier(Protocol):
 
 
 class MemberChanges:
-    """Carries out the requests to add or remove members that this replica receives."""
+    """Carries out this replica's incoming requests to add or remove a member."""
 
     def __init__(self, node: RaftNode, barrier: Barrier) -> None:
         self._node = node

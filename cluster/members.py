@@ -65,10 +65,10 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         each leader that ``me`` may have helped to elect is known to a member in
         ``some``.
 
-        Some logs may already contain the next member list. So ``some`` must also
-        overlap every majority of each list that can follow this one. The exception is a
-        list in which ``me`` is the only voter, since no other member could know of its
-        votes.
+        Some logs may already contain the next member list. So the same must hold for
+        the majorities of each list that can follow this one. The exception is a list in
+        which ``me`` is the only voter, since no other member could know how ``me`` has
+        voted.
         """
         next_ones = [one for one in self.with_other_voters() if one.voters != (me,)]
         return all(one.every_majority_has_one_of(some) for one in (self, *next_ones))

@@ -7,8 +7,8 @@
 2. The replica that starts on this directory is the first member. The peers in its
    settings start with empty disks, and get the cluster id and the snapshot from this
    first member.
-3. No peer can become leader before it has the snapshot, since the cluster's id says
-   where its log begins (see `identity`).
+3. No peer can become leader before it has the snapshot, since the cluster id says at
+   which index the cluster's log begins (see `identity`).
 4. ``begin`` may be interrupted at any point: the snapshot is durable and was read back
    before the old log is removed, and a replica refuses to start while both exist.
 """
@@ -36,9 +36,9 @@ from cluster.storage.snapshot_file import (
 from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
 
-# A restored log starts at an index that is derived from the wall clock: this many
-# indexes per millisecond. No real log grows so fast, so that start index is higher than
-# every index used before.
+# The log of a restored cluster starts at an index that is derived from the wall clock,
+# at this many indexes per millisecond. No real log grows so fast, so the start index is
+# higher than every index used before.
 INDEXES_PER_MS = 10
 # The clock may be so far behind that the index derived from it is not higher than the
 # restored state's index. The log then skips ahead by this many indexes instead. We

@@ -26,8 +26,8 @@ class AppendFile(Protocol):
         """Preallocate space: write zeros after the end of the file, and sync them.
 
         Later writes into that range change neither the size nor the block map of the
-        file. So their sync costs one flush of the disk instead of two on most file
-        systems. Readers see the zeros.
+        file. So on most file systems, syncing those writes costs one flush of the disk
+        instead of two. Readers of the file see the zeros.
         """
 
     def trim(self) -> None:
@@ -225,9 +225,9 @@ class Surroundings:
 
     ``fatal`` ends the process (or the simulated node) and does not return. It is called
     with the cause when it would be unsafe to continue. ``on_sync`` gets the duration of
-    each sync of the log. ``retire`` is called with the reason once the owner should
-    stop this replica. ``condition`` is called each second for the health report that
-    this replica sends to its peers.
+    each sync of the log. ``retire`` is called with the reason once the application
+    should stop this replica. ``condition`` is called each second, and returns the
+    health report that this replica sends to its peers.
     """
 
     files: Files

@@ -59,8 +59,9 @@ from cluster.waiters import IndexWaiters
 
 HAND_OVER_S = 2.0
 DRAIN_S = 4.0
-# Timeout for closing the connections and the worker threads. A stop also waits up to
-# HAND_OVER_S and DRAIN_S, so it takes at most 9 s on a working disk.
+# Timeout for closing the connections and the worker threads. Stopping the replica also
+# includes waits of up to HAND_OVER_S and DRAIN_S, so it takes at most 9 s in total on a
+# working disk.
 CLOSE_S = 3.0
 # On a slow disk, the timeout for closing is extended by the duration of this many
 # syncs, so that the last writes can finish.
@@ -100,7 +101,7 @@ class Replica:
         self._has_started = asyncio.Event()
 
     def add_duty(self, name: str, duty: Duty) -> None:
-        """Run ``duty`` while this replica leads. Call it before ``start``."""
+        """Run ``duty`` while this replica leads. Call this method before ``start``."""
         self.leadership.add(name, duty)
 
     async def start(self) -> None:
@@ -366,7 +367,7 @@ class Replica:
     async def finalize(self, *, deadline_s: float) -> int:
         """Finish a rolling upgrade by agreeing on the newest schema, and return it.
 
-        Raises as ``propose`` does. See `SchemaAgreement`.
+        Raises the same errors as ``propose``. See `SchemaAgreement`.
         """
         await self.barrier(deadline_s=deadline_s)
         node = self._running()
@@ -454,13 +455,13 @@ class Replica:
     def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
         """Return the present state as the content of a file, piece by piece.
 
-        `offline` reads such files. The file records the wall time ``at_ms``. This call
-        makes a shallow copy of the state. The bulk worker thread then encodes that copy
-        only as fast as the caller reads the pieces. So the whole file is never in
-        memory, and never on our disk.
+        `offline` reads such files. The file records the wall time ``at_ms``. This
+        method makes a shallow copy of the state. The bulk worker thread then encodes
+        that copy only as fast as the caller reads the pieces. So the whole file is
+        never in memory, and never on our disk.
 
-        Raises NoLeader before the disk was read. The iterator raises RuntimeError if
-        the replica stops.
+        Raises NoLeader if the replica has not read its disk yet. The iterator raises
+        RuntimeError if the replica stops.
         """
         term, worker = self._running().core.applied_term, self._surroundings.bulk_worker
         return saved(self.status(), term, self._ledger.snapshot(edit), at_ms, worker)

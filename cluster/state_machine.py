@@ -59,8 +59,9 @@ class StateMachine(Protocol):
     def snapshot(self) -> Iterable[bytes]:
         """Return the whole state as chunks of at most 1 MiB.
 
-        Runs on the event loop, so it must return within milliseconds, with shallow
-        copies of immutable values. A worker thread then reads the chunks.
+        This runs on the event loop, so it must return within milliseconds: it should
+        make only shallow copies of containers with immutable values. A worker thread
+        then reads the chunks.
         """
 
     def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:

@@ -7,8 +7,8 @@ from typing import NamedTuple
 # In ``ClusterView.waiting_for``, this text precedes the names of unreachable peers.
 OUT_OF_REACH = "; out of reach: "
 # The next three codes say why a handshake between two replicas is refused
-# (`cluster.raft.hello`). They also appear in ``ClusterView.degraded``.
-# This replica was removed from the cluster:
+# (`cluster.raft.hello`). They also appear in ``ClusterView.degraded``. The first means
+# that this replica was removed from the cluster.
 REMOVED = "removed"
 # A peer's data directory belongs to another cluster:
 OTHER_CLUSTER = "other_cluster"
@@ -125,8 +125,8 @@ class Condition:
     # True while the replica is overloaded, so that its clients wait too long. Always
     # False from older versions.
     is_overloaded: bool = False
-    # The names of the read replicas that are connected to the replica, or have recently
-    # fallen silent.
+    # The names of the read replicas that are connected to this replica, or that have
+    # recently fallen silent.
     readers: tuple[str, ...] = ()
     # The replica's memory limit; 0 while unknown. A member sends it only to read
     # replicas.
@@ -159,8 +159,8 @@ class MemberView:
     # started. While this is False, we know nothing about the member's log, which may
     # hold acknowledged writes that no other replica has.
     greeted: bool = True
-    # The health report that the member sent in the last few seconds. None for this
-    # replica itself, and if there is no such report.
+    # The health report that the member sent in the last few seconds. None if there is
+    # no such report, or if the member is this replica itself.
     condition: Condition | None = None
     # Only for a read replica: the member that sends it the log entries (its feeder);
     # empty while it has no feeder.
@@ -189,7 +189,7 @@ class ClusterView:
     applied_index: int
     commit_index: int
     last_index: int
-    # True once this replica has led, or has lagged the leader by at most
+    # True once this replica has been the leader, or has had a lag of at most
     # ``Timing.near_s``, at any time since its start.
     caught_up: bool
     # Seconds since the last message from a leader (0.0 on the leader); None if there

@@ -47,7 +47,7 @@ def main() -> None:
         from registry.commands.get_started.completion import answer
 
         answer(root)
-    # Escape characters that the terminal's encoding lacks instead of failing.
+    # If the terminal's encoding lacks a character, escape it instead of failing.
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     try:

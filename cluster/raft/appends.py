@@ -1,10 +1,10 @@
 """Sends log entries to the followers, with flow control.
 
-At most WINDOW_BYTES of entries may be unacknowledged per follower. PySyncObj instead
-sends all entries that a follower lacks in one tick. If they overflow the send buffer,
-the connection is closed and everything is sent again, so a follower that is far behind
-never catches up. Here each ack makes room for more entries. Empty appends (heartbeats)
-are not limited.
+At most WINDOW_BYTES of entries may be unacknowledged per follower. PySyncObj has no
+such limit: within one tick, it sends all entries that a follower lacks. If they
+overflow the send buffer, the connection is closed and everything is sent again, so a
+follower that is far behind never catches up. Here each ack makes room for more entries.
+Empty appends (heartbeats) are not limited.
 """
 
 from collections import deque
@@ -24,7 +24,8 @@ class Appends:
     """Sends appends, and counts the unanswered ones of each follower.
 
     ``offer_snapshot(peer)`` is called if the log no longer has the entries that the
-    peer lacks. ``is_receiving(peer)`` is true while a snapshot is sent to it.
+    peer lacks. ``is_receiving(peer)`` is true while a snapshot is being sent to that
+    peer.
     """
 
     def __init__(

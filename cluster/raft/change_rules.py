@@ -2,9 +2,9 @@
 
 1. A change affects one member, and begins only after the previous change is committed.
    Otherwise there could be two majorities without a common member.
-2. An entry of the leader's own term must be committed first. Until then, this log may
-   lack a change that a former leader appended, and a later leader may still commit that
-   change (Ongaro's correction of 2015 to single-server changes).
+2. An entry of the leader's own term must be committed first. Until then, the leader's
+   log may lack a change that a former leader appended, and a later leader may still
+   commit that change (Ongaro's correction of 2015 to single-server changes).
 3. In the new member list, a majority of the voters must be answering. Otherwise the
    cluster could commit nothing after the change.
 4. The leader does not remove itself, since it would then have to count majorities

@@ -26,10 +26,10 @@ from cluster.raft.recovery import Recovery, restore_in_slices
 from cluster.storage.exhaustion import lacking
 from cluster.storage.snapshot_file import SnapshotMeta
 
-# A snapshot is due when the log written since the last snapshot is this many times as
-# large as that snapshot (Redis has the same rule for its append-only file). So the log
-# in memory, and the time to replay it, stay in proportion to the state. With a ratio of
-# 1, snapshots write at most as many bytes to disk as the log does, unless the state
+# A snapshot is due when the log written since the last snapshot reaches this multiple
+# of that snapshot's size. (Redis has the same rule for its append-only file.) So the
+# log in memory, and the time to replay it, stay in proportion to the state. With a
+# ratio of 1, snapshots write no more bytes to disk than the log does, unless the state
 # exceeds ``snapshot_log_max_bytes``. With that ratio, snapshots also take only a tenth
 # of the CPU time that the log takes, since encoding a snapshot is cheaper than applying
 # entries.
@@ -56,7 +56,7 @@ def log_kept_bytes(newest: SnapshotMeta | None, limits: Limits) -> int:
 def catch_up_bytes(newest: SnapshotMeta, limits: Limits) -> int:
     """Return how many bytes of log a leader keeps for slow followers.
 
-    This limits the entries that precede the newest snapshot.
+    The limit applies only to the entries that precede the newest snapshot.
     """
     interval_bytes = max(limits.snapshot_log_min_bytes, newest.size_bytes)
     return min(limits.catch_up_max_bytes, CATCH_UP_RATIO * interval_bytes)
@@ -104,9 +104,9 @@ class Compaction:
         self._log_bytes = 0
         self._needed = needed
         # Pairs of (a snapshot's index, bytes of log written until then). There is a
-        # pair for each snapshot whose index is within the log that we still keep. The
-        # pairs let us estimate the size of the log without reading its entries, of
-        # which there may be a million.
+        # pair for each snapshot whose index is within the log that we still keep. With
+        # these pairs we can estimate the size of the log without reading up to a
+        # million entries.
         self._marks = [(0, 0)]
         # True while extra log is kept for a follower that is catching up.
         self._is_keeping = False
@@ -219,10 +219,9 @@ class Compaction:
     def _kept_from(self, newest: SnapshotMeta, usual: int) -> int:
         """Return the index from which to keep the log for the sake of slow followers.
 
-        A follower is ignored if it needs more than ``catch_up_bytes`` of old log, or if
-        our disk is nearly full. ``usual`` is the index from which the log is kept
-        anyway. It is returned unless a follower that is not ignored needs older
-        entries.
+        ``usual`` is the index from which the log is kept anyway. The result is lower
+        only if a follower needs older entries. That need is ignored if it exceeds
+        ``catch_up_bytes`` of old log, or if our disk is nearly full.
         """
         max_bytes = 0 if self._room.is_low else catch_up_bytes(newest, self._limits)
         for index, peer in sorted(self._needed()):

@@ -41,7 +41,7 @@ class RaftCore(LibraryCore):
     1. ``applied_index <= commit_index``, except while a snapshot is being installed.
     2. A leader neither applies an entry nor announces it as committed until the entry
        is on the leader's own disk. The library's ``commit_index`` may be higher than
-       the last such entry.
+       the index of the last entry on that disk.
     3. Each entry is applied once, because ``applied_index`` advances before the
        callbacks of the entry's proposal run.
     """
@@ -105,7 +105,8 @@ class RaftCore(LibraryCore):
             appendEntriesPeriod=timing.append_period_s,
             raftMinTimeout=timing.election_min_s,
             raftMaxTimeout=timing.election_max_s,
-            # This timeout is a fallback: `Eligibility.check_quorum` steps down earlier.
+            # This timeout is only a fallback: `Eligibility.check_quorum` makes the
+            # leader step down earlier.
             leaderFallbackTimeout=2 * timing.leader_fallback_s,
             connectionTimeout=max(2.0, timing.election_max_s),
             commandsWaitLeader=False,
@@ -225,7 +226,7 @@ class RaftCore(LibraryCore):
                 self._send_to(node, alive=True)
 
     def continue_sending(self, peer: str) -> None:
-        """Send ``peer`` more entries: its answer made room for them."""
+        """Send ``peer`` more entries, now that its ack has made room in the window."""
         node = self._nodes[peer]
         if self.next_index[node] <= self._journal.handed_index:
             self._send_to(node, alive=False)
@@ -273,7 +274,10 @@ class RaftCore(LibraryCore):
                 answer(None, FAIL_REASON.UNKNOWN_OUTCOME)
 
     def commit_up_to(self, index: int) -> None:
-        """Advance the commit index to a snapshot's index, which is always committed."""
+        """Advance the commit index to the index of a snapshot.
+
+        A snapshot contains only committed entries.
+        """
         self.commit_index = max(self.commit_index, index)
         self._journal.setRaftCommitIndex(self.commit_index)
 
@@ -290,7 +294,7 @@ class RaftCore(LibraryCore):
     def unconfirmed_s(self) -> float:
         """As leader, return the seconds since a majority last answered.
 
-        Returns 0 while that time is within ``Timing.doubt_s``.
+        Returns 0 while that time is at most ``Timing.doubt_s``.
         """
         silent_s = library.now_s() - self.quorum.heard_s()
         return silent_s if self.quorum.voters and silent_s > self._doubt_s else 0.0
@@ -300,8 +304,8 @@ class RaftCore(LibraryCore):
 
         The followers may still receive this leader's heartbeats, so they would not
         notice that writes are stalled. When they see an entry that stays uncommitted,
-        they stop the clocks by which leases expire. This works with followers of every
-        release.
+        they stop the clocks by which leases expire. This works whichever release the
+        followers run.
         """
         if self.last_index == self.committed_index:
             self._journal.add(NO_OP, self.last_index + 1, self.term)

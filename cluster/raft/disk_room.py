@@ -38,9 +38,9 @@ _TEXTS = {
     NO_DESCRIPTORS: "no file descriptor is free",
 }
 
-# With fewer free inodes than this, the replica takes no writes. It needs only about ten
-# files. The rest is a margin for other programs, which may use up inodes between two of
-# our checks.
+# With fewer free inodes than this, the replica takes no writes. The replica itself
+# needs only about ten inodes. The rest is a margin for other programs, which may use up
+# inodes between two of our checks.
 MIN_INODES = 100
 # Seconds to wait after the reserve file could not be allocated. Each attempt may fill
 # the disk for a moment, so attempts must be rare.
@@ -63,7 +63,8 @@ class DiskRoom:
         The reason is a code of the module `exhaustion`, such as DISK_FULL.
         """
         self.free_bytes: int | None = None
-        # None if the number is unknown, or if the file system does not limit inodes.
+        # The number of free inodes. None if it is unknown, or if the file system does
+        # not limit inodes.
         self.free_inodes: int | None = None
         # True while a snapshot is being written. It may use the reserved disk space.
         self.is_making_snapshot = False
@@ -77,8 +78,8 @@ class DiskRoom:
         self._is_reserve_refused = False
         self._ask_at_s = 0.0
         # The problem codes that the last ``check`` found: `disk_low`, and maybe
-        # `inodes_low` or `quota_low`. Empty if there is enough room. The property
-        # ``codes`` adds the code of a failed log write.
+        # `inodes_low` or `quota_low`. Empty if there is enough room. If a log write has
+        # failed, the property ``codes`` also returns the code of that failure.
         self._scarce: tuple[str, ...] = ()
         self._reported: tuple[str, ...] = ()
         self._is_unknown = False

@@ -23,9 +23,9 @@ from cluster.raft.wire import NewerTerm, PreVote, PreVoteGranted
 
 SOON_MIN_S = 0.02
 SOON_SPREAD_S = 0.12
-# Two replicas count as simultaneous rivals if their requests for pre-votes are at most
-# this fraction of the shortest election timeout apart. If their logs are equal, the
-# replica with the smaller id then campaigns first.
+# Two replicas count as simultaneous rivals if the time between their requests for
+# pre-votes is at most this fraction of the shortest election timeout. If their logs are
+# equal, the replica with the smaller id then campaigns first.
 RIVAL_SHARE = 0.2
 
 
@@ -64,12 +64,12 @@ class Election:
         self._granted: set[str] = set()
         self._won = False
         self._asked_s = float("-inf")
-        # True if we have let another candidate campaign first since our last pre-vote
-        # round. We yield only once per round, so a peer that never wins cannot block
+        # True if, since our last pre-vote round, we have let another candidate campaign
+        # first. We yield only once per round, so a peer that never wins cannot block
         # us.
         self._has_yielded = False
         self._is_link_down = False
-        # Pre-vote rounds begun, for the metrics.
+        # The number of pre-vote rounds that were begun, for the metrics.
         self.rounds = 0
 
     def before_tick(self) -> None:
@@ -96,7 +96,7 @@ class Election:
             core.may_campaign = True
 
     def _extra_wait_s(self) -> float:
-        """Return the time of two syncs if an election may be under way, else 0.
+        """Return the duration of two disk syncs during a possible election, else 0.
 
         See rule 4 at the top of this module.
         """
@@ -206,7 +206,8 @@ class Election:
     def on_newer_term(self, _: str, message: NewerTerm) -> None:
         """Adopt the newer term that a peer reports.
 
-        A leader ignores the report unless it is the answer to one of its appends.
+        A leader adopts the term only if the message answers one of the leader's
+        appends.
         """
         if not self._core.is_leader or message.to_append:
             self.learn_term(message.term)  # A newer term also makes a leader step down.

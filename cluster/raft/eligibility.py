@@ -1,8 +1,8 @@
 """Decides whether this replica may vote, campaign, and remain the leader.
 
-- A leader that is stopping, or has a nearly full disk, transfers its leadership. Such a
-  replica campaigns again only if there is no leader for a while, since it may be the
-  only replica with the whole log.
+- A leader that is stopping, or has a nearly full disk, transfers its leadership. It
+  does not campaign again unless there is no leader for a while. That exception is
+  needed because it may be the only replica with the whole log.
 - The same applies to a leader whose disk is much slower than the disks of a majority
   (see `slow_leader`).
 - If its disk hangs, a leader steps down, since each write waits for the leader's disk.
@@ -125,7 +125,7 @@ class Eligibility:
         return self._core.quorum.voters
 
     def check_disk(self) -> None:
-        """Step down while a sync hangs; end the process if it never returns."""
+        """Step down while a disk sync hangs; end the process if it hangs too long."""
         hanging_s = self._writer.hanging_s()
         if hanging_s > DISK_HANGS_S:
             self._fatal(f"the disk has not answered for {hanging_s:.0f} s")

@@ -11,14 +11,15 @@ keep it from breaking those promises:
 1. An empty replica becomes a full member at once only if *all* peers have just answered
    that no election was ever held. Otherwise a majority of wiped replicas could found a
    second cluster beside the surviving replica. If this replica ever voted or
-   acknowledged an entry, at least one other replica has stored that term.
+   acknowledged an entry, at least one other replica has stored the term in which it did
+   so.
 2. A joining replica does not vote.
 3. Before it joins, an empty replica needs a hello from at least one member of every
    majority. It then follows no leader whose term is older than the terms in those
    hellos. Otherwise a deposed leader could commit with this replica's help, and
    overwrite entries that this replica had acknowledged to the next leader. The next
-   list of members may be in some logs already, so the majorities of all possible next
-   lists count as well.
+   list of members may be in some logs already, so the hellos must also cover every
+   majority of each possible next list.
 4. An empty replica joins only after its earlier votes have expired, so that they can no
    longer elect a leader (``vote_counts_s``).
 5. Rule 1 asks only the peers in the settings, which may be outdated. So if an empty
@@ -51,8 +52,8 @@ class Seen(NamedTuple):
 class Founding:
     """Founds a new cluster, or lets a replica with an empty disk join a cluster.
 
-    To found a cluster, it queries the peers repeatedly, and invites those with empty
-    disks. The queries end with the first election.
+    To found a cluster, this class queries the peers repeatedly, and invites the peers
+    that have empty disks. The queries end with the first election.
 
     ``adopt(identity)`` writes an identity to the disk and then uses it, and
     ``current()`` returns the identity in use. ``learn_term(term)`` raises our Raft term
@@ -90,8 +91,8 @@ class Founding:
         # None until then. It is set only once per process.
         self._becoming: Identity | None = None
         self._answers: dict[str, FoundState] = {}
-        # While this replica has no cluster: what the peers said in their hellos, by
-        # peer. Only peers whose cluster has held an election are included.
+        # The content of each peer's hello, collected while this replica has no cluster.
+        # Only peers whose cluster has held an election are included.
         self._seen: dict[str, Seen] = {}
         # Peers that belong to a cluster but are not in our settings. While there are
         # any, our settings may be outdated, so we take no part in founding a cluster.
@@ -152,8 +153,8 @@ class Founding:
     def on_query(self, peer: str, message: FoundQuery) -> None:
         """Answer with our cluster and term, unless our settings omit a member.
 
-        If we know of a member that our settings omit, they may be outdated, so this
-        replica must not help to found a cluster (rule 5).
+        If we know of a member that our settings omit, those settings may be outdated,
+        so this replica must not help to found a cluster (rule 5).
         """
         if self._unlisted_members and self._becoming is None:
             return
@@ -193,14 +194,14 @@ class Founding:
             self._become(me, message.cluster_id, Standing.MEMBER, "founded")
 
     def on_cluster_seen(self, peer: str, seen: Seen) -> None:
-        """Record a peer's hello; join its cluster once enough members have sent one.
+        """Record a peer's hello; join its cluster after hellos from enough members.
 
         The newest member list in those hellos decides how many are enough. Our own list
         is not used, since it comes only from our settings.
         """
         me = self._current()
-        # Forget what the peer said before: it may have restarted and lost its disk
-        # since.
+        # Forget what the peer said before, because it may have restarted and lost its
+        # disk in the meantime.
         self._answers.pop(peer, None)
         self._seen.pop(peer, None)
         self._unlisted_members.discard(peer)
@@ -228,8 +229,8 @@ class Founding:
     def must_hear(self, peer: str) -> bool:
         """True if we may join a cluster now, but need a new hello from ``peer``.
 
-        A replica may join only ``vote_counts_s`` after its start. Hellos that arrived
-        before then do not count.
+        A replica may not join until ``vote_counts_s`` have passed since its start.
+        Hellos that arrived before then do not count.
         """
         return self._may_join() and peer not in self._seen
 

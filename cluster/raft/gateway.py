@@ -121,7 +121,7 @@ class Gateway:
         self._next_keep_alive_s = 0.0
         self._dialled = frozenset(node.config.peers)
         self._table: dict[type, _Handler] = {}
-        # The leaders that sent entries which contradict our committed entries. Maps the
+        # The leaders whose entries contradicted our committed entries. Maps the
         # leader's node id to the id of its process (its incarnation). We refuse only
         # that process, since the leader may restart with another disk.
         self._contradicting: dict[str, bytes] = {}
@@ -247,7 +247,7 @@ class Gateway:
         )
 
     def _on_new_life(self, peer: str) -> None:
-        """Handle a peer's restart: drop its former process's acks and connections."""
+        """Handle a peer's restart: drop the acks and connections of its old process."""
         # First record how far the peer's log reached according to its acks, because the
         # next line discards those acks.
         self._node.note_acks()
@@ -397,8 +397,8 @@ class Gateway:
             return
         has_elected = message.cluster_id and message.term > 0
         if not ours and has_elected and node.founding.must_hear(peer):
-            # To join the peer's cluster we need its member list, which is sent only in
-            # the handshake. So disconnect, to force a new handshake.
+            # To join the peer's cluster we need that cluster's member list, which is
+            # sent only in the handshake. So disconnect, to force a new handshake.
             self._links.drop(peer)
             return
         if ours and message.cluster_id:
@@ -444,8 +444,8 @@ class Gateway:
     def follow_members(self) -> None:
         """Dial the members that the cluster has agreed on, and no other replica.
 
-        As an exception, connections to peers that have a newer member list are kept.
-        One of those peers may be the leader, from which we will learn that list.
+        As an exception, we stay connected to a peer if it has a newer member list. One
+        of those peers may be the leader, from which we will learn that list.
         """
         me = self._node.identity
         if me.standing is Standing.EMPTY:

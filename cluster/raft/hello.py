@@ -3,9 +3,9 @@
 The transport authenticates each hello. If a hello is refused, both replicas show the
 reason in their status.
 
-If the two replicas have different member lists, the newer list decides which replica is
-a member, however old the other list is. So a replica that was away during a change can
-still connect to the leader, and learn of the change.
+If the two replicas have different member lists, the newer list decides which replicas
+are members. It does not matter how old the other list is. So a replica that has missed
+a change of the members can still connect to the leader, and learn of the change.
 """
 
 import msgspec
@@ -74,8 +74,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     # True if the sender's version supports adding and removing members.
     knows_changes: bool = False
     # The ``host:port`` at which the sender reaches each of its peers, by node id. This
-    # helps while a peer's DNS name is outdated. The addresses are only hints: the
-    # handshake proves each peer's identity.
+    # helps while a peer's DNS name resolves to an outdated address. The addresses are
+    # only hints: the handshake proves each peer's identity.
     peer_addresses: dict[str, str] = {}
     # The state of the sender's log. None if the sender's version is too old to know the
     # message `LogEnd`.

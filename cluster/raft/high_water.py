@@ -22,8 +22,8 @@ from cluster.storage import small_file
 
 FILE = "high-water"
 FORMAT = 1
-# The problem code in ``ClusterView.degraded`` after a start that found the high-water
-# file damaged, and how long that code is shown.
+# If a replica finds its high-water file damaged at startup, ``ClusterView.degraded``
+# shows this problem code for DAMAGE_SHOWN_S.
 HIGH_WATER_DAMAGED = "high_water_damaged"
 DAMAGE_SHOWN_S = 3_600.0
 
@@ -80,7 +80,7 @@ def read(files: Files, cluster_id: str) -> Remembered | None:
 
 
 def write(files: Files, remembered: Remembered) -> None:
-    """Replace the file durably. Raises OSError."""
+    """Replace the high-water file durably. Raises OSError."""
     small_file.write(files, FILE, _encoder.encode(remembered))
 
 
@@ -118,7 +118,7 @@ class HighWaterMarks:
         self._next_s = 0.0
 
     def was_damaged(self, now_s: float) -> bool:
-        """True if the file was found damaged within the last DAMAGE_SHOWN_S."""
+        """True if the high-water file was found damaged in the last DAMAGE_SHOWN_S."""
         return self._damaged_s is not None and now_s - self._damaged_s < DAMAGE_SHOWN_S
 
     def reached(self, peer: str, mark: HighWater) -> None:
@@ -126,7 +126,7 @@ class HighWaterMarks:
         self._marks[peer] = mark.joined(self._marks.get(peer))
 
     def of(self, peers: Collection[str]) -> dict[str, HighWater]:
-        """Return the marks of these peers, as far as they are known."""
+        """Return the known high-water marks of these peers."""
         return {peer: mark for peer, mark in self._marks.items() if peer in peers}
 
     def save_if_due(self, now_s: float) -> None:
@@ -136,7 +136,7 @@ class HighWaterMarks:
             self.save()
 
     def save(self) -> None:
-        """Write the file if something has changed."""
+        """Write the high-water file if its content has changed."""
         content = self._content(self._marks)
         if self._is_saving or content == self._saved or not content.cluster_id:
             return

@@ -1,13 +1,13 @@
 """Summarizes a log by its terms, to detect logs that contradict each other.
 
-Suppose that two of three disks are restored from old images. Their replicas may then
+Suppose that two of three disks are restored from old images. Their replicas can then
 elect a leader and acknowledge writes, at indexes where the third replica has other
-acknowledged writes. Neither log may then replace the other. To detect this, we check
-two things that Raft normally guarantees:
+acknowledged writes. After that, neither log is allowed to replace the other. To detect
+this, we check two things that Raft normally guarantees:
 
 1. All committed entries of two replicas are the same, as far as both logs reach.
-2. A term has one leader, which begins the term with an entry of its own. So all logs
-   that have entries of this term have the same first entry in it, committed or not.
+2. A term has one leader, which begins the term with an entry of its own. So in all
+   logs, the entries of this term begin with the same entry, committed or not.
 
 We describe a log as a sequence of *runs*, where a run is the range of entries of one
 term. If the runs of two replicas break one of these rules, their logs have different
@@ -25,8 +25,8 @@ from typing import NamedTuple
 from cluster.entry import LogEntry
 from cluster.raft.wire import Count
 
-# The most runs (ranges of entries with the same term) that fit into a hello. Older runs
-# are forgotten, and not compared.
+# The most runs that a hello can hold. A run is a range of entries with the same term.
+# Older runs are forgotten, and not compared.
 MAX_RUNS = 64
 
 

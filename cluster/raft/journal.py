@@ -59,8 +59,8 @@ class RaftJournal(Journal):
         self.durable_index = 0
         self._term_mark = 0
         self._pending: list[Record] = []
-        # Running totals of entry bytes since this process started: appended to the log,
-        # given to the log worker, and synced to disk.
+        # Three running totals since this process started: the bytes of entries that
+        # were appended to the log, given to the log worker, and synced to disk.
         self._added_bytes = self._taken_bytes = self._synced_bytes = 0
         self._term = term
         self._voted_for = voted_for
@@ -114,9 +114,9 @@ class RaftJournal(Journal):
         return self._added_bytes - self._synced_bytes
 
     def take(self) -> tuple[list[Record], tuple[int, int, int]]:
-        """Remove the records that wait to be written; return them with a ``token``.
+        """Remove and return the unwritten records, with a handle for this write.
 
-        Pass that value to ``synced`` once the records are on disk.
+        Pass that handle to ``synced`` as ``token`` once the records are on disk.
         """
         records, self._pending = self._pending, []
         if self._commit_index != self._commit_written:
@@ -206,7 +206,7 @@ class RaftJournal(Journal):
         raise RuntimeError("the log is replaced by reset() only")
 
     def deleteEntriesFrom(self, offset: int) -> None:  # noqa: N802
-        """Drop the entries from position ``offset`` of the in-memory log on."""
+        """Drop the entries at and after position ``offset`` of the in-memory log."""
         if offset < len(self.log):
             first_dropped = self.log[offset][1]
             if first_dropped <= self._commit_index:

@@ -72,9 +72,10 @@ class LeaderContact:
         That is the case if the last applied entry belongs to one of these terms:
 
         1. A term in which this process was the leader.
-        2. The term of a leader from which this process has accepted an append. We must
-           then also have applied up to the commit index in the first such append.
-           Otherwise we may only have replayed old entries from our own disk.
+        2. The term of a leader from which this process has accepted an append. In this
+           case we must also have applied the log up to the commit index that the first
+           such append carried. Otherwise we may only have replayed old entries from our
+           own disk.
 
         The check uses terms and not the current leader, because the leader may have
         changed since the entry was applied.
@@ -92,7 +93,7 @@ class LeaderContact:
         self._led_until_s = heard_s
 
     def append_age_s(self) -> float | None:
-        """Seconds since the last append of another leader; 0.0 while leading."""
+        """Seconds since the last append from another leader; 0.0 while we lead."""
         is_leader = self._core.is_leader
         return 0.0 if is_leader else self._age_s(self._transport.last_append_s)
 

@@ -5,7 +5,7 @@ The rest of `cluster/raft` uses the library through readable names: its Raft cor
 
 The private names are those of one exact release of PySyncObj. The replica refuses to
 start with another release, or under `python -O`, which strips the library's assertions.
-Otherwise the library could fail unnoticed later.
+Without these checks, the library could fail later without anyone noticing.
 """
 
 import _socket
@@ -35,8 +35,8 @@ __all__ = ["FAIL_REASON", "Journal", "Node", "SyncObjConf", "Transport"]
 
 SUPPORTED_VERSION = "0.3.17"
 
-# On import, the library replaces ``socket.inet_ntop`` with its own version for Windows,
-# on every system. Restore the original.
+# When the library is imported, it replaces ``socket.inet_ntop`` with a version written
+# for Windows, even on other systems. Restore the original.
 socket.inet_ntop = _socket.inet_ntop
 
 # The library's states, as ``LibraryCore.state_changed`` gets them.
@@ -44,8 +44,9 @@ FOLLOWER, CANDIDATE, LEADER = 0, 1, 2
 
 # ``answer(result, reason)``: how the library answers a proposal; reason 0 is success.
 LibraryCallback = Callable[[Any, int], None]
-# Where the answer to a proposal goes. That is either a callback, or the follower that
-# forwarded the proposal together with the follower's request id.
+# Where the answer to a proposal goes: either to a callback, or to the follower that
+# forwarded the proposal. In the second case, this is the pair (follower, its request
+# id).
 ReplyTo = LibraryCallback | tuple[Node, int]
 # A message of the library is a dict. Its key "type" determines the other keys.
 LibraryMessage = dict[str, Any]
@@ -134,7 +135,7 @@ class LibraryCore(SyncObj):
     """
 
     def __init_subclass__(cls) -> None:
-        """Replace the library's steps by those that ``cls`` overrides."""
+        """Replace each step of the library that ``cls`` overrides (see STEPS)."""
         for step, name in STEPS.items():
             if step in vars(cls):
                 setattr(cls, name, vars(cls)[step])
@@ -309,7 +310,7 @@ def install(
 
 
 def now_s() -> float:
-    """Return the library's time, so that our deadlines compare with its own."""
+    """Return the library's time, so that our deadlines use the same clock."""
     return _library.monotonicTime()
 
 

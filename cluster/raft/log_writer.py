@@ -155,7 +155,8 @@ class LogWriter:
         """End the process after a disk error.
 
         This is safe, since no message that depends on the failed write was sent. A
-        broken disk gets no retry: the next start reads what is really there.
+        write to a broken disk is not retried: the next start reads what is really on
+        the disk.
         """
         if isinstance(error, MemoryError):
             self._fatal("no memory is left: raise the process's or container's limit")

@@ -7,10 +7,10 @@ start.
 1. The file only provides addresses to dial. The log decides which replicas are members,
    and the handshake proves the identity of the peer at an address.
 2. If an operator has changed a member's address in the settings, the saved address is
-   dropped. So replicas that run elsewhere on copies of the disks do not dial the
-   original replicas.
-3. The file is written by the same worker as the log. So a member's address is on disk
-   before any entry that the member sends after its hello.
+   dropped. So if the disks are cloned to start replicas elsewhere, those clones do not
+   dial the original replicas.
+3. The file is written by the same worker as the log. So the address from a member's
+   hello reaches the disk before any entry that this member sends later.
 4. If the file is missing, damaged, of another cluster or of a newer version, only the
    addresses in the settings are used.
 """
@@ -99,7 +99,7 @@ class MemberAddresses:
                 links.hint(peer, one.reached)
 
     def save(self, cluster_id: str, members: Iterable[str]) -> None:
-        """Save the addresses of exactly these members, if anything has changed."""
+        """Save the addresses of ``members`` and no others, if anything has changed."""
         if not cluster_id:
             return
         reached = self._surroundings.links.peer_addresses()

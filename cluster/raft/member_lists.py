@@ -1,8 +1,8 @@
 """The lists of members in this replica's log.
 
-The newest list *in the log* counts, committed or not (Raft dissertation, 4.1): a leader
-needs the new majority to commit the entry that contains the new list. When an entry is
-truncated, its list no longer counts.
+The newest list *in the log* is in force, committed or not (Raft dissertation, 4.1). So
+a leader needs a majority of the new list to commit the entry that contains the new
+list. When an entry is truncated, its list is no longer in force.
 """
 
 from collections.abc import Callable, Iterable
@@ -58,14 +58,15 @@ class MemberLists:
             self._notify()
 
     def applied(self, index: int) -> bool:
-        """Note that ``index`` was applied; return True if that commits a newer list."""
+        """Note that ``index`` was applied; True if that commits a newer member list."""
         done = [made for at, made in self._pending if at <= index]
         return bool(done) and self.learn(done[-1])
 
     def begin(self, members: Members) -> None:
         """Adopt the member list of the cluster that this replica has just joined.
 
-        If our own list has the same epoch, it came from the settings, and is replaced.
+        This replaces our own list even if both have the same epoch, because our list
+        then came from the settings.
         """
         if members.epoch >= self.committed.epoch:
             self.committed = members

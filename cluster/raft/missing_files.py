@@ -1,8 +1,8 @@
-"""Notices that files of the log, or the snapshot, were deleted under a running replica.
+"""Notices that log files or the snapshot were deleted while the replica runs.
 
 Writes to a deleted file succeed, so without this check the loss would show only when
 the next start fails. The replica keeps running despite the loss: if the files of all
-replicas were deleted, their memory holds the only copy of the catalog.
+replicas were deleted, the catalog exists only in the replicas' memory.
 """
 
 from collections.abc import Callable

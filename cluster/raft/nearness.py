@@ -4,8 +4,8 @@ Appends cannot show this lag. On a slow connection, megabytes of appends are in 
 so the commit index in each append is as old as its entries. Instead, a follower keeps
 querying the leader for its commit index, as for Raft's ReadIndex (dissertation, 6.4).
 Once the follower has applied the index in an answer, it has every write that was
-acknowledged before it sent that query. Take the newest query for which that is true.
-The follower's *lag* is the time since it sent that query, by its own monotonic clock.
+acknowledged before it sent that query. The follower's *lag* is the age of the newest
+query whose index it has applied, measured on its own monotonic clock.
 
 A follower is *near* while its lag is small. The lag is a time and not a number of
 entries, so a follower that keeps up is near at any rate of writes, even without writes.
@@ -63,13 +63,13 @@ class Nearness:
         self._timing = timing
         self._report = report
         # A query's number is ``first_number`` plus the milliseconds since ``_began_s``.
-        # So the answer, which repeats the number, says when we asked, and open queries
-        # take no memory.
+        # The answer repeats the number, and so tells us when we asked. Unanswered
+        # queries therefore take no memory.
         self._first_number = first_number
         self._began_s = library.now_s()
         self._asked_s = float("-inf")
-        # The leader's answers whose index is not applied here yet, the oldest first:
-        # (time of our query, the leader's index).
+        # The leader's answers whose index we have not applied yet, the oldest first.
+        # Each item is (time of our query, the leader's index).
         self._answers: deque[tuple[float, int]] = deque()
         # The state has all writes that were acknowledged before this time.
         self._complete_s: float | None = None
@@ -107,8 +107,8 @@ class Nearness:
         """
         now_s = library.now_s()
         # If one of our own proposals was applied here, we have every write that was
-        # acknowledged before we proposed it, so no query is needed. The proposal is at
-        # most half of ``near_s`` old (see `proposals`).
+        # acknowledged before we made that proposal. So no query is needed. The proposal
+        # is at most half of ``near_s`` old (see `proposals`).
         if self._core.has_applied_own:
             self.was_complete(now_s - self._timing.near_s / 2)
             return True
@@ -154,7 +154,7 @@ class Nearness:
         """True if a majority of voters is up to date, not counting this replica.
 
         Versions up to 0.3.0 do not report whether they are up to date. A peer with such
-        a version counts only if it is the leader, and only if another peer reports
+        a version counts as up to date only if it is the leader and another peer reports
         being up to date. That report shows that the leader is alive.
         """
         near, quorum = self._peers.near(), self._core.quorum

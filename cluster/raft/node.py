@@ -1,8 +1,8 @@
 """Assembles the parts of one replica's Raft, and runs them on the event loop.
 
 A *turn* is one pass of the node's work. It hands the queued records to the log worker,
-ticks the Raft core, and then hands the records that the tick has added to the log
-worker. Proposals, received frames and finished disk syncs schedule a turn. A timer
+and ticks the Raft core. If the tick has added records, it hands those to the log
+worker, too. Proposals, received frames and finished disk syncs schedule a turn. A timer
 schedules a turn when an election or a heartbeat is due.
 """
 
@@ -46,19 +46,19 @@ from cluster.raft.transport import RaftTransport
 from cluster.raft.wire import Message
 
 HOUSEKEEPING_S = 1.0
-# A leader stops keeping old log entries for a follower that has not answered for this
-# long.
+# If a follower has not answered for this long, the leader stops keeping old log entries
+# for it.
 FOLLOWER_GONE_S = 30.0
 # The timer's shortest wait. The event loop cannot time shorter intervals.
 MIN_WAIT_S = 0.001
 # The timer's longest wait: short enough to notice a hanging disk, and to send
 # keep-alives.
 MAX_WAIT_S = 0.05
-# A leader with a slow disk delays its next sync. It first waits until the entries of
-# the last sync are committed (COMMIT_SYNCS). The replicas that proposed those entries
-# then get their answers, and the leader waits for their next batches (GATHER_SYNCS).
-# Those batches would otherwise just miss the next sync, and each write would take twice
-# as long. The constants give both waits as fractions of the duration of a sync.
+# A leader with a slow disk delays its next disk sync in two steps. First it waits until
+# the entries of the last sync are committed (COMMIT_SYNCS), so that the replicas that
+# proposed them get their answers. Then it waits for the next batches of those replicas
+# (GATHER_SYNCS). Those batches would otherwise just miss the next sync, and each write
+# would take twice as long. Both constants are fractions of the duration of a sync.
 COMMIT_SYNCS, GATHER_SYNCS = 0.5, 0.05
 # On a slow disk, a sync that only saves the commit index would delay the next real
 # write. So such a sync waits until the disk has been idle for IDLE_SYNCS times the
@@ -73,7 +73,7 @@ class NodeEvents(Protocol):
         """The leader or the term has changed."""
 
     def applied(self, index: int, entry: bytes | None) -> None:
-        """The log is applied up to ``index``. ``entry`` is None after a snapshot."""
+        """The log is applied up to ``index``; ``entry`` is None for a snapshot."""
 
     def ticked(self) -> None:
         """The node has finished one pass of its work (a turn)."""
@@ -348,8 +348,8 @@ class RaftNode:
     def _has_work(self) -> bool:
         """True if the node has something to commit, apply, write or report now.
 
-        Also true during a leadership transfer. The transfer can start only at a moment
-        when a peer has our whole log, and we must not miss that moment.
+        Also true while a leadership transfer is pending. The transfer can proceed only
+        at a moment when a peer has our whole log, and we must not miss that moment.
 
         This check takes about a tenth of the time of a full pass (``_turn``).
         """
@@ -419,10 +419,11 @@ class RaftNode:
             writer.busy_s() > SLOW_SYNC_S
             and journal.handed_index == journal.durable_index
         ):
-            # New entries are normally sent once the log worker has them, but the worker
-            # is busy with a slow sync that contains no entries. Send the new entries
-            # now. Otherwise the followers would think that the leader is idle, and
-            # would keep counting down the leases while writes are stalled.
+            # New entries are normally sent once the log worker has them. Here, however,
+            # the worker is busy with a slow sync that contains no entries, so send the
+            # new entries without waiting for it. Otherwise the followers would think
+            # that the leader is idle, and would keep counting down the leases while
+            # writes are stalled.
             journal.handed_index = journal.last_index
 
     def _is_gathering(self) -> bool:
@@ -475,8 +476,8 @@ class RaftNode:
             self._report("became leader", {"term": self.core.term})
 
     def _send_question(self, peer: str, message: Message) -> bool:
-        # Check the peer's version for answers as well as for questions: the peer may
-        # have restarted with an older version since it asked.
+        # Check the peer's version before sending an answer, too, and not only before a
+        # question. The peer may have restarted with an older version since it asked.
         said = self.peers.find(peer).hello
         knows = said is not None and said.knows_questions
         return knows and self.gateway.put(peer, message)

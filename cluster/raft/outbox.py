@@ -8,7 +8,8 @@
    disk before the entry is committed. With one voter, both guarantees depend on the
    leader's disk alone.
 4. While an ack waits for a slow sync, an extra ack that confirms no entry is sent at
-   once. It tells a leader of any release that this follower is alive.
+   once. It tells the leader that this follower is alive, whichever release the leader
+   runs.
 
 The messages of one tick are sent at the end of the tick, so that an append with entries
 can replace an earlier empty append to the same peer.
@@ -31,8 +32,8 @@ from cluster.raft.wire import (
 # These messages promise nothing about our disk, so they need not wait for a sync.
 _PROMISE_NOTHING = (Forward, ForwardAnswer, TimeoutNow)
 
-# The most messages that may wait for a sync. Beyond that the oldest are dropped, and
-# Raft repeats them.
+# The most messages that may wait for a disk sync. Beyond that number, the oldest are
+# dropped, and Raft sends them again later.
 MAX_HELD = 10_000
 
 
@@ -43,9 +44,9 @@ class Outbox:
     """
 
     # Returns True while a disk sync is slow but does not hang. `RaftNode` sets this
-    # callback and the next.
+    # callback and ``on_vote_request``.
     is_sync_slow: Callable[[], bool] = staticmethod(lambda: False)
-    # Called with the term just before a vote request is sent.
+    # Called with the election's term, just before a vote request is sent.
     on_vote_request: Callable[[int], None] = staticmethod(lambda _: None)
 
     def __init__(

@@ -72,7 +72,7 @@ class Peers:
         # Maps a node id to the reason and time of its last refused handshake. Includes
         # replicas that are not members.
         self._refusals: dict[str, tuple[str, float]] = {}
-        # Hellos refused, for the metrics.
+        # The number of refused hellos, for the metrics.
         self.refused = 0
         # For the metrics: the number of frames that were dropped because the peer had
         # sent them before it restarted.
@@ -204,7 +204,7 @@ class Peers:
         )
 
     def addresses_of(self, peer: str) -> list[str]:
-        """Return the addresses of ``peer`` that other peers gave in their hellos."""
+        """Return the addresses that other peers' hellos give for ``peer``."""
         hellos = (one.hello for one in self._peers.values() if one.hello is not None)
         return [h.peer_addresses[peer] for h in hellos if peer in h.peer_addresses]
 

@@ -41,10 +41,10 @@ def submit(node: RaftNode, payload: bytes, answer: OnOutcome) -> Callable[[], No
 
     def on_library(result: BatchResult | None, reason: int) -> None:
         if reason == FAIL_REASON.SUCCESS and not node.leader_contact.caught_up:
-            # A replica that acknowledges a write must also be ready to serve reads.
-            # Applying a recent proposal proves that this replica has caught up, but
-            # applying an old proposal does not. If the proposal is old, make the
-            # batcher propose the batch again.
+            # A replica that acknowledges a write must also be ready to serve reads, so
+            # it must have caught up. If it applies a proposal soon after making it,
+            # that proves that it has caught up. An old proposal proves nothing, so make
+            # the batcher propose that batch again.
             if now_s() > fresh_until_s:
                 reason = FAIL_REASON.UNKNOWN_OUTCOME
             else:

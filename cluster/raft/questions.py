@@ -72,7 +72,7 @@ class Questions:
         return None
 
     def forget(self, peer: str) -> None:
-        """Give up the open questions to a peer whose connection has ended."""
+        """Stop waiting for answers from a peer whose connection has ended."""
         self._turns.pop(peer, None)
         for asked, number in tuple(self._asked):
             if asked == peer:

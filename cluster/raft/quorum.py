@@ -1,7 +1,7 @@
 """Counts majorities, and keeps PySyncObj's member tables in step with the log.
 
-We do not use the library's own membership changes, because it accepts them from any
-sender, and forgets them at a restart.
+We do not use the library's own membership changes, because the library accepts such
+changes from any sender, and forgets them at a restart.
 """
 
 from cluster.members import Members
@@ -16,8 +16,8 @@ class Quorum:
     """
 
     def __init__(self, core: LibraryCore, node_id: str, members: Members) -> None:
-        # The other members, to which a leader sends its log. They are in a fixed order,
-        # unlike in the library's set.
+        # The other members, to which a leader sends its log. This tuple keeps them in a
+        # fixed order, which the library's set does not.
         self.followers: tuple[NodeId, ...] = ()
         # The followers that count for a majority.
         self.voters: tuple[NodeId, ...] = ()
@@ -69,8 +69,8 @@ class Quorum:
             return self._core.last_index
         match = self._core.match_index
         matched = sorted([match[node] for node in self.voters])
-        # ``matched`` is sorted in ascending order, so its last ``_needed`` voters have
-        # all reached the returned index.
+        # ``matched`` is sorted in ascending order, so at least ``_needed`` other voters
+        # have reached the returned index.
         return matched[-self._needed]
 
     def heard_s(self) -> float:
@@ -82,9 +82,9 @@ class Quorum:
     def is_heard(self, node_id: str, *, within_s: float) -> bool:
         """True if a follower has answered this leader within ``within_s``.
 
-        A follower that has not acknowledged any entry yet does not count. When a
-        replica wins an election, the library sets every member's time of last answer to
-        now, even for a member that is dead.
+        A follower that has not acknowledged any entry yet does not count. The reason is
+        that when a replica wins an election, the library records that every member has
+        just answered, even a dead one.
         """
         core, node = self._core, NodeId(node_id)
         if not core.match_index.get(node, 0):

@@ -2,8 +2,8 @@
 
 This is ReadIndex (Raft dissertation, 6.4), except that the reading replica itself
 collects the confirmations of a majority. So a follower needs only one round trip, like
-the leader. One such collection is called a round. A round succeeds if all of the
-following are confirmed after it has begun:
+the leader. One attempt to collect the confirmations is called a round. A round succeeds
+if all of the following are confirmed after the round has begun:
 
 1. The leader of this replica's term reports its commit index. The leader must have
    applied an entry of its own term, which ensures that this index covers all earlier

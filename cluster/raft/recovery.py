@@ -31,8 +31,8 @@ from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
 
 RESTORE_SLICE_S = 0.002
-# While a snapshot is loaded, the worker reads this many pieces ahead. Each piece has
-# ``Limits.snapshot_piece_bytes``.
+# While a snapshot is loaded, the worker thread reads this many pieces ahead. The size
+# of a piece is ``Limits.snapshot_piece_bytes``.
 READ_AHEAD_PIECES = 8
 # The name of a marker file that exists while a restore fills an empty data directory.
 # No replica starts while it exists.
@@ -83,9 +83,9 @@ async def restore_in_slices(
 ) -> None:
     """Replace the state by a snapshot without blocking the event loop.
 
-    Until the end, the old and the new state are both in memory. To avoid needing even
-    more memory, the snapshot file is not loaded whole: the worker reads only a few
-    chunks ahead.
+    Until the restore has finished, the old and the new state are both in memory. To
+    avoid needing even more memory, the snapshot file is not loaded whole: the worker
+    reads only a few chunks ahead.
 
     Raises ValueError for an invalid snapshot, and any error that ``on_disk`` raises.
     """
@@ -98,8 +98,9 @@ async def restore_in_slices(
             left_bytes -= len(chunk)
 
     def next_chunk() -> bytes | None:
-        # Normally the worker has read the chunk already. We read on the event loop only
-        # if one step of the restore uses up all chunks that were read ahead.
+        # Normally the worker thread has read the chunk already. We read the disk on the
+        # event loop only if a single step of the restore uses up all chunks that were
+        # read ahead.
         return ahead.popleft() if ahead else next(on_disk, None)
 
     loop = asyncio.get_running_loop()
@@ -231,7 +232,7 @@ def check_peer_list(
 
     The log decides which replicas are members; the settings only say where they are.
     The start is refused if the settings omit two or more voters. The replica might then
-    never reach a majority, or the settings may belong to another cluster. It is no
+    never reach a majority, or the settings may belong to another cluster. It is not an
     error if the settings also name future or former members.
 
     ``remembered`` names the members whose addresses are saved on disk. If one of them

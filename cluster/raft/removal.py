@@ -78,7 +78,8 @@ class Removal:
         """Stop this removed replica once its clients have had time to go elsewhere.
 
         The replica keeps running while a leader sends it appends. Such appends mean
-        that the replica was added again, which its own log will soon confirm.
+        that the replica was added again, and the replica's own log will soon confirm
+        this.
         """
         if not self.is_removed:
             self._since_s = None

@@ -5,10 +5,10 @@
     following --has caught up with a leader, and our log is as long again--> member
 
 Such a disk lacks entries that its replica has acknowledged, and votes that it has cast.
-The replica could therefore be part of a majority that lacks acknowledged writes. Its
-peers tell it in their hellos how far its log once reached (see `high_water`). The
-replica cannot be part of a majority before it has received such a hello, so it need not
-store the states above on disk.
+The replica could therefore be part of a majority that lacks acknowledged writes. In
+their hellos, its peers tell it how far its log once reached (its high-water mark, see
+`high_water`). The replica cannot be part of a majority before it has received such a
+hello, so it need not store the states above on disk.
 
 1. A replica that is behind takes no part in Raft. It first waits until
    ``vote_counts_s`` after its start, and then collects the terms of at least one member
@@ -36,11 +36,11 @@ store the states above on disk.
    two conflicting histories (see `history`).
 7. A leader steps down if a peer has more entries of the leader's own term. This means
    that a restored majority has elected this leader for a term that already had a
-   leader. Nothing was written since that election, or `history` would have refused the
-   peer. So the peer's log may safely replace the leader's.
+   leader. Nothing was written since that election; otherwise `history` would have
+   refused the peer. So the peer's log may safely replace the leader's.
 
-High-water marks lag by up to a second. Only the leader may know what a follower
-acknowledged in the last second before its disk was lost.
+High-water marks lag by up to a second. So it is possible that only the leader knows
+what a follower acknowledged in the last second before its disk was lost.
 """
 
 from collections.abc import Callable
@@ -84,9 +84,9 @@ class Rollback:
         # How far our log once reached, according to the peers. None unless our disk has
         # lost part of that log.
         self._lost: HighWater | None = None
-        # Maps each peer to its Raft term. It has only the terms that were reported
-        # after we noticed our disk's data loss. We follow no leader until every
-        # possible majority includes one of these peers.
+        # Maps each peer to its Raft term, if the peer reported that term after we
+        # noticed our disk's data loss. We follow no leader until every possible
+        # majority includes one of the peers in this dict.
         self._terms: dict[str, int] = {}
         self._is_following = False
         # Term and index of the newest entry that is known to be committed.

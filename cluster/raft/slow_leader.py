@@ -2,7 +2,7 @@
 
 Each write waits for the leader's disk sync. The followers sync the same entries at the
 same time, so the timing of their acks shows how their disks compare with the leader's.
-This works with followers of every release.
+This works whichever release the followers run.
 
 The leader hands over only if a majority of the voters are followers with much faster
 disks. Otherwise the successor would also have to wait for a slow disk. After the

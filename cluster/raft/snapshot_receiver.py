@@ -7,8 +7,8 @@ only. Wrong data from a peer ends the transfer, and a disk error ends this proce
 The sender never resends a piece. Without an ack it waits for SILENCE_S, and then offers
 the snapshot again. The receiver avoids that wait in two cases:
 
-1. An offer can arrive while our own connection to the sender is down. The last ack that
-   could not be sent is sent when that connection is up again.
+1. An offer can arrive while our own connection to the sender is down. We keep the last
+   unsent ack, and send it when that connection is up again.
 2. After a repeated offer, the sender may either restart or continue the transfer, and
    we cannot tell which. So we keep the partial file, and acknowledge duplicate pieces
    again.
@@ -68,7 +68,8 @@ class SnapshotReceiver:
         self._also_offered: set[tuple[str, int]] = set()
         self._unsent: dict[str, SnapshotAck] = {}
         self._not_before_s = 0.0
-        # Transfers that ended because of wrong data or a full disk, for the metrics.
+        # For the metrics: the number of transfers that ended because of wrong data or a
+        # full disk.
         self.rejected = 0
 
     def on_offer(self, peer: str, offer: SnapshotOffer, cluster_id: str) -> None:
@@ -79,9 +80,9 @@ class SnapshotReceiver:
         transfer = self._transfer
         if transfer is not None:
             if transfer.whole:
-                # The received snapshot is being verified or installed. A new leader
-                # that offers a snapshot meanwhile sends no appends until its offer is
-                # answered, so remember to answer it afterwards.
+                # The received snapshot is being verified or installed. If a new leader
+                # offers a snapshot meanwhile, that leader sends no appends until we
+                # answer. So remember the offer, and answer it after the install.
                 self._also_offered.add((peer, offer.index))
                 return
             if (transfer.peer, transfer.offer) == (peer, offer):
@@ -123,8 +124,8 @@ class SnapshotReceiver:
                 self._ack(peer, SnapshotAck(piece.index, offset, finished=False))
 
         if piece.offset < transfer.received_bytes:
-            # This piece is a duplicate. Its ack goes through the worker's queue, since
-            # the worker may not have written the original piece yet.
+            # This piece is a duplicate. Queue its ack behind the worker's other jobs,
+            # since the worker may not have written the original piece yet.
             self._worker.submit(lambda: None, written, self._failed)
             return
         transfer.received_bytes += len(piece.data)

@@ -51,7 +51,7 @@ class SnapshotSender:
         self._active: dict[str, _Outgoing] = {}
         # The index of the last snapshot that each peer has accepted.
         self._accepted: dict[str, int] = {}
-        # Transfers finished, for the metrics.
+        # The number of finished transfers, for the metrics.
         self.sent = 0
 
     def is_receiving(self, peer: str) -> bool:
@@ -65,10 +65,11 @@ class SnapshotSender:
         return True
 
     def indexes(self, peer: str) -> list[int]:
-        """Return the indexes of the snapshots after which ``peer`` may need the log.
+        """Return the snapshot indexes from which ``peer`` may continue with the log.
 
-        These are the last snapshot that the peer accepted, and the snapshot on offer.
-        They differ if an install takes longer than SILENCE_S.
+        These belong to the last snapshot that the peer accepted, and to the snapshot
+        now on offer. The two differ if installing a snapshot takes longer than
+        SILENCE_S.
         """
         offered = [self._active[peer].index] if peer in self._active else []
         accepted = [self._accepted[peer]] if peer in self._accepted else []
@@ -81,8 +82,8 @@ class SnapshotSender:
         try:
             file = self._store.open_raw(meta)
         except OSError:
-            # The file was just replaced, or no descriptor is free. A snapshot is
-            # offered again later.
+            # The snapshot file was just replaced, or no file descriptor is free. A
+            # snapshot is offered again later.
             return
         outgoing = _Outgoing(meta.index, file, file.size(), heard_s=self._now_s())
         self._active[peer] = outgoing

@@ -31,13 +31,13 @@ MAX_UNSYNCED_BYTES = 16 * 1024 * 1024
 
 
 class RaftTransport(Transport):
-    """The library's Transport, which sends its messages through our outbox.
+    """A Transport for the library; it sends the library's messages to our outbox.
 
     Outgoing appends do not pass through here: the class `Appends` sends them.
     """
 
-    # `RaftNode` sets this attribute later. The core needs the transport, so the core is
-    # built second.
+    # `RaftNode` sets this attribute later, because the core needs this transport and is
+    # therefore built after it.
     core: RaftCore
 
     def __init__(
@@ -53,11 +53,11 @@ class RaftTransport(Transport):
         self.nodes = library.Nodes({peer: NodeId(peer) for peer in peers})
         # When the last append from a leader arrived, on the library's clock.
         self.last_append_s: float | None = None
-        # The time of the last append whose commit index was within our log. At that
+        # When we last received an append whose commit index was within our log. At that
         # time, our log had every entry that the leader had reported as committed.
         self.complete_s: float | None = None
-        # The term and commit index of the latest leader's first append that matched our
-        # log.
+        # The term and commit index from one append: the first that came from the latest
+        # leader and matched our log.
         self.first_match: tuple[int, int] = (0, 0)
         # The commit index in the last append that we received from a leader.
         self.leader_commit = 0
@@ -70,8 +70,9 @@ class RaftTransport(Transport):
         self._appends = appends
         self._request_base = request_base
         self._held_acks: dict[str, Ack] = {}
-        # Maps each follower to the time at which its ack in ``_held_acks`` arrived.
-        # Those acks wait until the same entries are synced to our own disk.
+        # Maps each follower to the time at which its ack in ``_held_acks`` arrived. An
+        # ack stays there until the acknowledged entries are synced to our own disk,
+        # too.
         self._held_since_s: dict[str, float] = {}
         self._recent_acks = RecentAcks()
         self._rewound_at: dict[str, int] = {}
@@ -134,10 +135,10 @@ class RaftTransport(Transport):
         self._votes.asked(term, now_s=library.now_s())
 
     def synced_before(self, at_s: float) -> set[str]:
-        """Return the followers that acknowledged the just synced entries by ``at_s``.
+        """Return the followers that had acknowledged our new entries by ``at_s``.
 
-        These are the entries of our own sync that has just ended. Call this after that
-        sync, and before ``on_synced``.
+        These are the entries that we have just synced to our own disk. Call this after
+        that sync, and before ``on_synced``.
         """
         return {
             peer
@@ -190,8 +191,8 @@ class RaftTransport(Transport):
     def _deliver_known(self, peer: str, message: Append, match: int) -> None:
         # Our log already has all entries of this message. The library would truncate
         # the log after the message's last entry, although we may have acknowledged
-        # later entries (defect P2). So keep the log, but acknowledge and commit only up
-        # to the message's last entry.
+        # later entries (defect P2). So keep our whole log, but acknowledge and commit
+        # only up to the message's last entry.
         last = self._journal.last_index
         commit_index = min(message.commit_index, match)
         self._ack_instead = match + 1
@@ -250,8 +251,8 @@ class RaftTransport(Transport):
         reset, success = ack.reset, ack.success
         if reset:
             if ack.seq <= self._rewound_at.get(peer, 0):
-                # This rejection is outdated: we have already moved the next index back
-                # since we sent that append. Moving it back again could keep the
+                # This rejection is outdated: after sending the rejected append, we have
+                # already moved the next index back. Moving it back again could keep the
                 # follower from ever catching up (defect P4).
                 reset = False
             else:

@@ -22,8 +22,8 @@ MAX_CODES = 16
 MAX_NAMES = 64
 Word = Annotated[str, msgspec.Meta(max_length=MAX_WORD)]
 
-# The size limit of the body of a `Question` or `Answer`. It ensures that neither delays
-# Raft's messages more than a full batch of commands would.
+# The size limit of the body of a `Question` or `Answer`. With this limit, such a
+# message delays Raft's messages no more than a full batch of commands would.
 MAX_BODY_BYTES = 256 * 1024
 Body = Annotated[bytes, msgspec.Meta(max_length=MAX_BODY_BYTES)]
 

@@ -40,8 +40,8 @@ from cluster.state_machine import POSITIONS_PER_INDEX, Applied, Withdrawn
 from cluster.status import ClusterView, MemberView
 
 MAX_READERS = 32
-# Flow control: the feed pauses if it has sent a read replica this many bytes that are
-# not processed yet.
+# Flow control: the feed pauses once this many of the bytes sent to a read replica are
+# still unprocessed.
 WINDOW_BYTES = 4 * 1024 * 1024
 # After sending entries, the feed pauses this long to collect the next ones into one
 # message.
@@ -51,15 +51,15 @@ GATHER_S = 0.005
 # does not grow with the number of read replicas.
 PACE_S = 0.01
 # The most unfinished writes per read replica; more are refused as overloaded. A read
-# replica waits for only one write at a time, but writes that it has given up may still
-# be running here.
+# replica waits for only one write at a time, but this member may still be running
+# earlier writes that the read replica has stopped waiting for.
 MAX_WRITES = 16
 # A read replica is disconnected if it processes no data for this long. Snapshots are
 # sent one at a time, so a stuck read replica could otherwise block the others.
 STUCK_S = 30.0
 # A read replica that was silent for SILENT_S before its connection ended may be
 # partitioned rather than stopped, and may still serve clients. So for MISSED_S,
-# `Replica.ask` still lists it, as a replica that did not answer.
+# `Replica.ask` keeps listing it among the replicas that did not answer.
 SILENT_S, MISSED_S = 2.0, 600.0
 
 
@@ -89,8 +89,8 @@ class _Reader:
     hello: Hello
     heard_s: float
     poll: Poll | None = None
-    # True while the read replica depends on this member. Set when it subscribes or
-    # writes, and then updated from each of its polls.
+    # True while the read replica depends on this member. Set when the read replica
+    # subscribes or writes, and then updated from each of its polls.
     needs_us: bool = False
     feeding: asyncio.Task[None] | None = None
     subscription: int = 0
@@ -112,7 +112,7 @@ class _Reader:
 
 
 class Feed:
-    """Handles the connection events of read replicas; passes all others to Raft.
+    """Handles read replicas' connection events; passes other events to Raft.
 
     Invariant: while any read replica is connected, the backlog gets every entry that
     the ledger applies.
@@ -393,7 +393,7 @@ class Feed:
             await reader.changed.wait()
 
     def _hurry(self, reader: _Reader) -> None:
-        """Send pending entries now, as a client of the read replica awaits a write."""
+        """Send pending entries now, since the read replica's client awaits a write."""
         if reader.has_room and 0 < reader.index < self._backlog.last:
             self._send_entries(reader)
 

@@ -2,8 +2,8 @@
 
 The callers get their results once the batch is applied on the read replica.
 
-The ledger keeps no batch numbers for read replicas, whose names change often. So it
-could not detect a duplicate batch, and each batch is sent at most once (invariant I6 in
+The ledger keeps no batch numbers for read replicas, whose names change often. It could
+not detect a duplicate batch, so each batch is sent at most once (invariant I6 in
 docs/internals/architecture.md). Only the commands of a refused batch are sent again, in
 a new batch.
 """

@@ -5,9 +5,9 @@ in docs/internals/architecture.md.
 
 1. Each subscription to a feeder has a number. Messages of a former subscription are
    dropped, so the entries of two feeders never mix.
-2. After each message of entries, our CRC must equal the feeder's (I1). We ignore a new
-   feeder's status until the CRCs have matched once, since its history may differ from
-   ours.
+2. After each `Entries` message, our CRC must equal the feeder's (I1). We ignore a new
+   feeder's status until the CRCs have matched once, since that feeder's history may
+   differ from ours.
 3. The applied index never decreases (I7). If a feeder's log does not continue our
    state, the read replica starts over with an empty state.
 4. The age of our state is measured on our own clock. The feeder answers each poll with
@@ -56,8 +56,8 @@ class Intake:
         # unprocessed data.
         self._inbox: asyncio.Queue[tuple[Piece | Entries, int]] = asyncio.Queue()
         self._chunks: deque[bytes] = deque()
-        # The feeder's statuses whose index we have not applied yet: (applied index,
-        # time of our poll, the feeder's lag).
+        # The feeder's status messages whose log index we have not applied yet. Each
+        # item is (the feeder's applied index, time of our poll, the feeder's lag).
         self._awaited: deque[tuple[int, float, float]] = deque()
         self.subscription = self.taken_bytes = 0
         # True once a CRC comparison has shown that the present feeder has the same
@@ -75,7 +75,7 @@ class Intake:
         return bool(self._chunks)
 
     def subscribe(self) -> int:
-        """Begin a new subscription; return our applied index, or 0 without a state."""
+        """Begin a new subscription; return our applied index (0 if we lack a state)."""
         self.subscription += 1
         self.taken_bytes, self.is_confirmed = 0, False
         self._chunks.clear()

@@ -59,9 +59,9 @@ TICK_S, KEEP_ALIVE_S = 0.1, 1.0
 # stale, and the present feeder was up to date. Otherwise the write would block all
 # later writes until its deadline.
 GIVE_UP_TICKS = 20
-# If for this long only the members of another cluster have had a leader, a read replica
-# discards its state and follows that cluster. This happens after a restore from a
-# backup.
+# A read replica discards its state and follows another cluster if, for this long, all
+# members that have a leader belong to that other cluster. This happens after a restore
+# from a backup.
 OTHER_CLUSTER_S = 5.0
 # When a read replica must discard its state, it calls ``Surroundings.retire`` with a
 # reason that begins with this text.
@@ -98,8 +98,8 @@ class Reader:
         self._sources: dict[str, Source] = {}
         self._refusals: dict[str, str] = {}
         self._feeder: Source | None = None
-        # The member on whose view our own status is based: the present feeder, or the
-        # most recent feeder if there is none now.
+        # The member from whose `ClusterView` we derive our own status: the present
+        # feeder, or the most recent feeder if there is none now.
         self._told_by: Source | None = None
         self._cluster_id = ""
         self._learned: set[str] = set()
@@ -300,7 +300,7 @@ class Reader:
             self._is_lagging |= now_s - self._intake.heard_s <= LEADER_SILENT_S
 
     def _watch_cluster(self, now_s: float) -> None:
-        """Discard our state if the only members with a leader are of another cluster.
+        """Discard our state if all members that have a leader are in another cluster.
 
         This happens after the cluster was restored from a backup.
         """
@@ -376,7 +376,7 @@ class Reader:
         return await self.barrier(deadline_s=deadline_s) if index is None else index
 
     async def catch_up(self, *, deadline_s: float) -> int | None:
-        """See `Replica.catch_up`. The feeder runs ReadIndex."""
+        """See `Replica.catch_up`. Here the feeder runs Raft's ReadIndex protocol."""
         with suppress(NoLeader, OutcomeUnknown):
             index: int | None = await self._call("catch_up", "", deadline_s)
             if index and await self.wait_applied(index, deadline_s=deadline_s):

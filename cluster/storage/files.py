@@ -1,8 +1,8 @@
 """A data directory on a real file system. Implements `cluster.ports.Files`.
 
-It may be used from any thread. On macOS, only F_FULLFSYNC flushes data to the storage
-medium. Elsewhere fdatasync is enough; it also syncs the file's size, but not its
-timestamps.
+The directory may be used from any thread. On macOS, only F_FULLFSYNC flushes data to
+the storage medium. Elsewhere fdatasync is enough; it also syncs the file's size, but
+not its timestamps.
 """
 
 import errno
@@ -179,10 +179,11 @@ class DirectoryFiles:
 def _allocate(descriptor: int, size: int) -> None:
     """Make a file occupy ``size`` bytes: by fallocate, or else by writing them.
 
-    ext4, XFS, Btrfs and tmpfs allocate blocks, and overlayfs passes the call on. ZFS
-    only checks that there is room, and makes a sparse file. On old versions of NFS, the
-    C library writes zeros instead, which a compressing file system does not store. So
-    the fallback writes random bytes, which cannot be compressed.
+    With fallocate, ext4, XFS, Btrfs and tmpfs allocate blocks, and overlayfs passes the
+    call on. ZFS only checks that there is room, and makes a sparse file. On old
+    versions of NFS, the C library writes zeros instead, and a compressing file system
+    does not store zeros. So our fallback writes random bytes, which cannot be
+    compressed.
     """
     os.ftruncate(descriptor, 0)
     if sys.platform != "darwin":

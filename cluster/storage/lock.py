@@ -31,7 +31,8 @@ def prepare_directory(path: Path) -> None:
         if not path.is_dir():
             raise StartRefused(f"data directory {path} is not a directory") from None
     except FileNotFoundError:
-        # Some file systems, such as /proc, report this although the parent exists.
+        # Some file systems, such as /proc, raise this error although the parent
+        # directory exists.
         there = path.parent.is_dir()
         reason = "takes no new directories" if there else "does not exist"
         raise StartRefused(

@@ -1,20 +1,20 @@
 """Replays the log's segments at startup, and tells bit rot from torn writes.
 
-| found                                         | means           | then |
-| --------------------------------------------- | --------------- | --- |
-| temporary segment file                        | crash in rotate | removed |
-| bad batch, the newest segment's last          | torn write      | cut off, reported |
-| bad batch before a length proven synced       | rot             | DiskCorrupt |
-| bad header, missing or shortened segment      | rot, lost files | DiskCorrupt |
-| `EndMarker` of a later segment                | lost file       | DiskCorrupt |
-| segment of a newer format                     | downgrade       | StartRefused |
-| any other file                                | not ours        | ignored |
+| what recovery finds                         | cause               | result           |
+| ------------------------------------------- | ------------------- | ---------------- |
+| a temporary segment file                    | crash in a rotation | removed          |
+| a bad batch at the newest segment's end     | torn write          | cut off, logged  |
+| a bad batch in data known to be synced      | bit rot             | DiskCorrupt      |
+| a bad header; a missing or short segment    | bit rot, lost files | DiskCorrupt      |
+| an `EndMarker` that names a later segment   | lost file           | DiskCorrupt      |
+| a segment in a newer format                 | downgrade           | StartRefused     |
+| any other file                              | not our file        | ignored          |
 
 The newest segment is copied before it is used, since its last batch may exist only in
 the page cache. That happens if the process crashed before the sync, or if the sync
-*failed*. After a failed sync, the kernel marks pages as clean that never reached the
-disk. Another fsync would skip those pages, and the batch could be acknowledged without
-being on disk.
+*failed*. After a failed sync, the kernel marks the pages as clean although they never
+reached the disk. Another fsync would skip those pages, and the batch could be
+acknowledged without being on disk.
 """
 
 import re
@@ -93,8 +93,8 @@ class EndMarker:
         newest-0000000000000007.4f0c52aab1d90e37      segment 7, of that cluster
 
     1. The marker is renamed once the new segment is durable, so it never names a
-       segment that a power cut can take away. The renaming itself is not synced: a
-       marker that names an earlier segment is ignored.
+       segment that a power cut can take away. The renaming itself is not synced,
+       since a marker that names an earlier segment is ignored.
     2. Older versions leave the marker alone. If such a version began a new cluster in
        the directory, the marker names another cluster, and is ignored as well.
     """
@@ -232,7 +232,7 @@ class Replay:
 
 
 def note_records(segments: list[LiveSegment], records: Sequence[Record]) -> None:
-    """Update the segments' ``last_index`` for ``records`` added to the last segment."""
+    """Update each ``last_index`` after ``records`` went into the last segment."""
     for record in records:
         if isinstance(record, EntryRecord):
             segments[-1].last_index = record.index

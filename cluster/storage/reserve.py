@@ -1,8 +1,9 @@
 """Files that reserve disk space and inodes for the moment when the disk is full.
 
 Only a snapshot can shorten the log, and a snapshot needs space. Recovery needs space as
-well, to copy the newest segment. Both delete the reserve files just before they write.
-The reserve is allocated again when there is enough space.
+well, to copy the newest segment. So the reserve files are deleted just before a
+snapshot or that copy is written. The reserve is allocated again when there is enough
+space.
 """
 
 from contextlib import closing

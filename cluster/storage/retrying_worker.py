@@ -22,8 +22,8 @@ class _OutOfTurn(Exception):
 class RetryingWorker:
     """A worker that retries a job after a temporary error, such as a full disk.
 
-    `exhaustion` lists those errors. The owner must call ``repeat`` periodically to
-    start the retry.
+    `exhaustion` lists those errors. The code that uses this worker must call ``repeat``
+    periodically to start the retry.
     """
 
     def __init__(self, worker: Worker) -> None:

@@ -87,7 +87,7 @@ def encode_header(header: SegmentHeader) -> bytes:
 
 
 def begin_segment(files: Files, sequence: int, content: bytes) -> AppendFile:
-    """Create or replace a segment; return it once content and name are synced."""
+    """Create or replace a segment; return it once its data and name are synced."""
     name = segment_name(sequence)
     temporary = name + TEMPORARY
     file = files.open_append(temporary)
@@ -110,8 +110,8 @@ def read_segment(files: Files, sequence: int, *, newest: bool) -> SegmentContent
 
     Raises DiskCorrupt if synced data is damaged. Data is considered synced if a later
     batch says so, or if this is not the ``newest`` segment. Other damage at the end of
-    the newest segment is an unfinished write, which was never acknowledged, and is no
-    error.
+    the newest segment is an unfinished write, which was never acknowledged, and is not
+    an error.
     """
     name = segment_name(sequence)
     data = _read_all(files, name)

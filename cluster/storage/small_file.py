@@ -9,8 +9,8 @@ from contextlib import closing
 from cluster.ports import Files
 from cluster.storage.synced_writer import SyncedWriter
 
-# The most bytes that are read from such a file. This is far above what the largest
-# cluster needs.
+# The most bytes that are read from one of these small files. This is far above what the
+# largest cluster needs.
 MAX_FILE_BYTES = 64 * 1024
 
 

@@ -121,8 +121,8 @@ def read_saved_meta(file: ReadFile) -> SavedMeta:
 def read_saved_ends(file: ReadFile) -> SavedMeta:
     """Return a backup file's header after checking only its first and last frame.
 
-    This detects a truncated file at once, however large it is, but no damage between
-    those two frames. Raises the same errors as ``read_meta``.
+    This detects a truncated file at once, however large the file is. It does not detect
+    damage between those two frames. Raises the same errors as ``read_meta``.
     """
     meta = read_saved_meta(file)
     place = meta.size_bytes - _FRAME.size - _TRAILER.size

@@ -2,9 +2,9 @@
 
 This code runs in the bulk worker thread, except during startup.
 
-An older snapshot is never used instead of a damaged one: the log between them was
-removed, so acknowledged entries would be missing. A damaged snapshot stops the replica,
-and its disk must be replaced.
+An older snapshot is never used instead of a damaged one: the log between the two
+snapshots has been removed, so acknowledged entries would be missing. A damaged snapshot
+stops the replica, and its disk must be replaced.
 """
 
 import re
@@ -109,13 +109,13 @@ class SnapshotStore:
             yield from read_chunks(file)
 
     def open_raw(self, meta: SnapshotMeta) -> ReadFile:
-        """Open the file for sending; it stays readable if a newer one replaces it."""
+        """Open a snapshot for sending; it stays readable if a newer one replaces it."""
         return self._files.open_read(snapshot_name(meta.index))
 
     def receiver(
         self, *, cluster_id: str, index: int, term: int, size_bytes: int
     ) -> IncomingSnapshot:
-        """Return the file for a snapshot that a peer sends.
+        """Return an object that writes a peer's snapshot to a file.
 
         Nothing is written yet.
         """
@@ -146,8 +146,8 @@ class SnapshotStore:
             raise ValueError(f"a snapshot up to {newest} is there, {index} is older")
 
     def _remove_before(self, index: int) -> None:
-        # The removal is not synced: an old snapshot that reappears after a power cut is
-        # removed with the next snapshot.
+        # The removal is not synced. If an old snapshot reappears after a power cut, it
+        # is removed again when the next snapshot is written.
         for each in self._indexes():
             if each < index:
                 self._files.unlink(snapshot_name(each))

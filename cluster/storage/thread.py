@@ -1,9 +1,9 @@
 """A thread for work that waits for the disk. Implements `cluster.ports.Worker`.
 
 Each commit passes through this thread. So the worker uses only one C queue and one
-``call_soon_threadsafe``, which take 14 to 20 microseconds per round trip. The futures
-of an executor take 50% longer. The thread is not a daemon, so the interpreter does not
-exit during a write.
+``call_soon_threadsafe``, which take 14 to 20 microseconds per round trip. With an
+executor and its futures, a round trip takes 50% longer. The thread is not a daemon, so
+the interpreter does not exit during a write.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """The write-ahead log: one write and one sync per batch of records.
 
-1. It runs in the log's worker thread. The counters may be read from any thread.
+1. This code runs in the log's worker thread. Its counters may be read from any thread.
 2. A batch is on disk when ``write`` returns.
 3. After a failed write or sync, the end of the file is unknown, and a later sync may
    wrongly succeed. So the log is unusable from then on. The process must end, and
@@ -60,8 +60,9 @@ class Wal:
         # The offset up to which the newest segment is preallocated with zeros.
         self._prepared_bytes = 0
         self._has_loose_end = False
-        # The files of the segments up to this sequence number may be deleted already,
-        # even if ``_segments`` still lists them because the deletion is not synced yet.
+        # The files of the segments up to this sequence number may already have been
+        # deleted. ``_segments`` still lists those segments until the deletion is
+        # synced.
         self._dropped_sequence = 0
         self._failure: BaseException | None = None
         # The size of the log at startup, plus all bytes written since. It never

@@ -13,8 +13,9 @@ from cluster.transport.settings import Address
 # The most IP addresses to try for one host name.
 MAX_ADDRESSES = 8
 # The most guessed addresses to keep for one peer, and the number of failed attempts
-# after which a guess is dropped (about a minute). A guess is the host from which the
-# peer connected to us, or an address at which another member reaches it.
+# after which a guess is dropped (these take about a minute). A guess is either the host
+# from which the peer connected to us, or an address at which another member reaches the
+# peer.
 MAX_GUESSES = 4
 MAX_TRIES = 60
 
@@ -28,7 +29,7 @@ class Resolved:
 
     @property
     def address(self) -> Address:
-        """The literal host, and the port."""
+        """The IP address as a string, and the port."""
         return self.sockaddr[0], self.sockaddr[1]
 
     def __str__(self) -> str:
@@ -47,7 +48,7 @@ def literal(host: str, port: int) -> Resolved | None:
 
 
 def parse(text: str) -> Address | None:
-    """Return the address in ``host:port`` (IPv6 in brackets), None if it is invalid."""
+    """Parse ``host:port`` (IPv6 in brackets); return None if it is invalid."""
     host, _, port = text.rpartition(":")
     host = host.removeprefix("[").removesuffix("]")
     if not host or not port.isascii() or not port.isdecimal() or len(port) > 5:
@@ -118,7 +119,7 @@ class AddressBook:
         return True
 
     def failed(self, peer: str, address: Address, *, is_other: bool = False) -> None:
-        """Count a failed attempt to connect, and drop a guess that fails too often.
+        """Count a failed connection attempt; drop a guessed address that fails often.
 
         ``is_other`` means that a different replica answered at the address. A guessed
         address is then dropped at once.

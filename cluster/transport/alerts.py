@@ -26,7 +26,7 @@ outcome: ContextVar[Outcome | None] = ContextVar("outcome", default=None)
 class AlertingObject(ssl.SSLObject):
     """Delays the error of a failed handshake, so that the TLS alert is sent first.
 
-    The first failure is reported as "wants to read". The event loop then sends the
+    The first failure is reported as SSLWantReadError. The event loop then sends the
     buffered alert, and the other side closes. If the other side sends more instead, the
     real error is raised.
     """

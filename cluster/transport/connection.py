@@ -1,9 +1,9 @@
 """The common part of outgoing and incoming connections: handshake, frames, deadlines.
 
-    made --messages--> established --frames--> ended
-      \\-- late, garbage, refused --------------^
+    connected --handshake succeeds--> established --connection closes--> ended
+    connected --handshake times out, is invalid, or is refused--> ended
 
-It is an asyncio Protocol, so that bytes pass through no stream and no task.
+A connection is an asyncio Protocol, so that bytes pass through no stream and no task.
 """
 
 import asyncio

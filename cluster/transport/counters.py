@@ -1,4 +1,4 @@
-"""Counters for the connections to peers, including each refusal and each end."""
+"""Counters for the connections to peers, including refused and ended ones."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field

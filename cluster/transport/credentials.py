@@ -6,12 +6,13 @@ valid keys and certificates stay in use, and the log reports the invalid file.
 
 With `TlsAndKey`, the files that exist determine how peers are authenticated:
 
-    key file   certificates   in force
-    there      there          certificates, and the key for peers without certificates
-    missing    there          certificates alone; the key is dropped at once
-    there      missing        the key alone. Certificates that were in use stay in use
+    key file   certificates   authentication
+    present    present        certificates, and the key for peers without certificates
+    missing    present        certificates alone; the key is dropped at once
+    present    missing        the key alone. Certificates that were in use stay in use
                               until a restart, as their loss is rarely on purpose
-    missing    missing        refused at the start; later the last valid ones
+    missing    missing        the replica refuses to start; a running replica keeps
+                              its last valid credentials
 """
 
 import ssl
@@ -60,7 +61,8 @@ class _Certificates:
     # The content of the certificate file, and of the CA file.
     own: bytes
     authorities: str
-    # Why a peer with the same CA file would refuse this certificate; else empty.
+    # Why a peer with the same CA file would refuse this certificate; empty if the peer
+    # would accept it.
     flaw: str
 
     @property
@@ -112,8 +114,8 @@ class Credentials:
         Raises ConfigError if one of the files is invalid, or if none of them exists.
 
         ``on_read(trouble, accepts)`` is called after a change of the files. ``trouble``
-        is empty if the files are valid, and ``accepts`` is the new result of
-        ``accepts()``.
+        is empty if the files are valid, and ``accepts`` lists the kinds of credentials
+        that peers may now use.
         """
         self._node_id = certified_as(node_id)
         self._prefix = READ_PREFIX if is_reader(node_id) else PREFIX
@@ -122,7 +124,8 @@ class Credentials:
         self._key_file: Path | None = None
         self._certificates: _Certificates | None = None
         self._offered: _Offered | None = None
-        # How connections without TLS are secured. If this is None, they are refused.
+        # How connections without TLS are secured. None means that such connections are
+        # refused.
         self._without_tls: SharedKeys | NoSecurity | None = None
         self._offered_keys: SharedKeys | None = None
         if isinstance(security, TlsAndKey):
@@ -153,8 +156,8 @@ class Credentials:
     def flaw(self) -> str:
         """Why a peer with our CA file would refuse the certificate in use, or "".
 
-        This happens if the certificate was already faulty when we began to use it, or
-        has expired since.
+        A peer would refuse it if the certificate was already faulty when we began to
+        use it, or has expired since.
         """
         certificates = self._certificates
         if self._tls is None or certificates is None:
@@ -218,7 +221,7 @@ class Credentials:
         return Way(self._tls, self._certificates.accepting)
 
     def look(self) -> Credentials:
-        """Read the files again if they have changed. Called before each handshake."""
+        """Reload the credential files if they changed. Called before each handshake."""
         self._recheck_flaw()
         if self._offered and self._certificates and self._certificates.has_ended:
             self.settle(CERTIFICATE)
@@ -249,7 +252,7 @@ class Credentials:
         return not self._is_readable
 
     def read_again(self) -> None:
-        """Read the files although they look unchanged."""
+        """Read the credential files again, even if they look unchanged."""
         self._stamp = ()
         self.look()
 

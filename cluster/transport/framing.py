@@ -41,7 +41,7 @@ class FrameReader:
     def next_frame(self) -> bytes | None:
         """Return the next whole frame, or None if more bytes are needed.
 
-        Raises FrameTooLong as soon as the length is known.
+        If the frame is too long, raises FrameTooLong as soon as its length is known.
         """
         start = self._at + PREFIX_BYTES
         if len(self._buffer) < start:

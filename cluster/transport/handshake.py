@@ -13,7 +13,7 @@ shared key and an ephemeral X25519 exchange, salted with the hash of all plainte
 bytes: nonces, node ids, version, mode. This has two consequences:
 
 1. If hello_r can be decrypted, the responder has the shared key and is not replaying
-   another connection. hello_i proves the same of the initiator.
+   another connection. If hello_i can be decrypted, the same is true of the initiator.
 2. A recorded session cannot be decrypted later, even with the shared key (forward
    secrecy).
 

@@ -15,8 +15,8 @@ from cluster.transport.settings import LinkLimits, Security
 class IncomingLink(Connection):
     """Receives the frames of one peer. Ends if nothing arrives for ``silence_s``.
 
-    The listener sets ``security`` before ``connection_made`` is called. It sees from
-    the connection's first byte whether the peer uses TLS.
+    The listener sets ``security`` before ``connection_made`` is called. The listener
+    sees from the connection's first byte whether the peer uses TLS.
     """
 
     security: Security

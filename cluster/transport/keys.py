@@ -67,9 +67,9 @@ def _line(prefix: str, secret: bytes) -> str:
 
 
 def parse_keys(text: str, source: str, prefix: str = PREFIX) -> tuple[SharedKey, ...]:
-    """Return the keys of a key file's text, in order.
+    """Return the shared keys in the text of a key file, in order.
 
-    Raises ConfigError naming ``source`` and the line.
+    Raises a ConfigError that names ``source`` and the line.
     """
     keys: list[SharedKey] = []
     for number, raw in enumerate(text.splitlines(), start=1):
@@ -122,8 +122,8 @@ def exposure(mode: int, owner_uid: int, our_uid: int) -> str | None:
     """Return why a key file's permissions are too open, or None if they are not.
 
     Only the owner may read the file. As an exception, our group may read a file that
-    root owns. Kubernetes mounts secrets that way for a non-root process, and the
-    process could not change the mode. PostgreSQL has the same rule.
+    root owns. Kubernetes mounts secrets that way for a non-root process, and that
+    process cannot change the file's mode. PostgreSQL has the same rule.
     """
     if mode & stat.S_IRWXO:
         return "others may access it"

@@ -33,9 +33,9 @@ ACCEPTS_PER_TURN = 64
 ACCEPT_RETRY_S = 0.1
 RESOLVE_S = 5.0
 NO_IPV6 = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
-# The first byte of a TLS connection (RFC 8446, 5.1). Our own handshake never begins
-# with this byte: it begins with a frame's length, and this first byte would mean a
-# length of 350 MB.
+# The first byte of a TLS connection (RFC 8446, 5.1). Our own handshake begins with a
+# frame's length instead. That length never starts with this byte, which would mean a
+# frame of 350 MB.
 TLS_HANDSHAKE = b"\x16"
 # A fatal alert: handshake_failure (RFC 8446, 6).
 TLS_REFUSED = bytes((21, 3, 3, 0, 2, 2, 40))
@@ -109,8 +109,8 @@ class Listener:
     """Accepts connections, and keeps them until they are authenticated.
 
     ``strangers`` holds the unauthenticated connections. While their number is at its
-    limit, each further connection is closed at once. The owner must call ``admit`` when
-    the handshake of a connection is complete.
+    limit, each further connection is closed at once. The code that uses this class must
+    call ``admit`` when the handshake of a connection is complete.
 
     ``make(remote)`` returns the asyncio protocol for a new connection. The first byte
     of a connection shows whether it uses TLS.

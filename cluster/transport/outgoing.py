@@ -50,7 +50,8 @@ class OutgoingLink(Connection):
         # Set once the handshake has succeeded or failed.
         self.decided = asyncio.Event()
         self.ended.add_done_callback(lambda _: self.decided.set())
-        # Called when the peer's hello is accepted, before ours is sent.
+        # Called after we have accepted the peer's hello, and before we send our own
+        # hello.
         self.on_accepted: Callable[[], None] = lambda: None
         self._party = replace(party, judge=self._judge)
         self._accepts = party.judge
@@ -107,7 +108,7 @@ class OutgoingLink(Connection):
         self._on_down(self)
 
     def _look(self, due_at_s: float) -> None:
-        """End the connection if bytes wait, and the kernel takes none for too long."""
+        """End the connection if the kernel accepts no pending bytes for too long."""
         if self.is_closing or self._transport is None:
             return
         now_s = self._loop.time()

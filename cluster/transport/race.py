@@ -197,8 +197,8 @@ class Race:
     def _win(self, attempt: _Attempt) -> None:
         """Make ``attempt`` the winner, and end the other attempts.
 
-        Their addresses are queued again, in case the rest of the winner's handshake
-        fails.
+        The addresses of those attempts are queued again, in case the rest of the
+        winner's handshake fails.
         """
         self._winner = attempt
         for other in self._running:

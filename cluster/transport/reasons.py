@@ -33,8 +33,8 @@ class Reason(StrEnum):
     ENDED = "handshake_ended"
     # One side refused the other's hello.
     HELLO_REFUSED = "hello_refused"
-    # The other side closed the connection with an unauthenticated message that gives
-    # its reason.
+    # The other side closed the connection, and gave its reason in an unauthenticated
+    # message.
     ALERT = "peer_alert"
     TOO_LONG = "frame_too_long"
     # The content of a frame is invalid.

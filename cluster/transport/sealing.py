@@ -62,7 +62,7 @@ class AeadSealer:
         self._count = 0
 
     def seal(self, frame: bytes) -> bytes:
-        """Return the frame encrypted, with its tag."""
+        """Return the encrypted frame, with its authentication tag."""
         nonce = self._count.to_bytes(NONCE_BYTES, "big")
         self._count += 1
         return self._cipher.encrypt(nonce, frame, None)

@@ -58,12 +58,12 @@ Security = NoSecurity | SharedKeys | Tls
 
 @dataclass(frozen=True, slots=True)
 class TlsAndKey:
-    """Certificates, and a shared key for peers that have none.
+    """Certificates, and a shared key for peers that have no certificate.
 
-    This lets replicas switch from the key to certificates, or back, one at a time.
-    Replicas prefer certificates. While they accept the shared key, any process that has
-    this key can pose as any member; delete the key file to prevent that. The module
-    `credentials` says what happens if a key or certificate file is missing.
+    This lets replicas switch from the shared key to certificates, or back, one at a
+    time. Replicas prefer certificates. While they accept the shared key, any process
+    that has this key can pose as any member; delete the key file to prevent that. The
+    module `credentials` says what happens if a key or certificate file is missing.
     """
 
     tls: Tls

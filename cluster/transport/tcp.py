@@ -144,7 +144,7 @@ class TcpLinks:
         self._dials[peer] = task
 
     def reach(self, peer: str, address: str) -> None:
-        """Keep a connection to ``peer``, and add the address that it has announced."""
+        """Stay connected to ``peer``, and note the address that the peer announced."""
         self._book.learn(peer, address)
         if peer not in self._dials and self._events is not None and not self._closing:
             self._dial(self._events, peer)
@@ -158,7 +158,8 @@ class TcpLinks:
         """Return the ``host:port`` of each connected peer.
 
         This is the address of our outgoing connection. If there is only an incoming
-        connection, it is that connection's source host with the peer's Raft port.
+        connection, the address consists of that connection's source host and the peer's
+        Raft port.
         """
         found = {
             peer: self._book.at_host(peer, source_host(link))
@@ -268,7 +269,7 @@ class TcpLinks:
         return self._credentials.accepts()
 
     def secured_by(self) -> dict[str, str]:
-        """Map each connected peer to the credential in use: certificate or key."""
+        """Map each connected peer to the credential used: certificate or shared key."""
         found = {peer: name_of(link.security) for peer, link in self._outgoing.items()}
         return found | {p: name_of(link.security) for p, link in self._readers.items()}
 
@@ -277,7 +278,7 @@ class TcpLinks:
         return {peer: link.remote for peer, link in self._readers.items()}
 
     def problems(self) -> dict[str, Trouble]:
-        """Map each peer to why it is unreachable, or would refuse a new connection."""
+        """Return why each peer is unreachable or would refuse a new connection."""
         future = {p: t for p, t in self._trials.problems.items() if p in self._outgoing}
         now = {peer: d.problem for peer, d in self._dialers.items() if d.problem}
         return future | now
@@ -479,13 +480,13 @@ class Replacement:
         self._timer: asyncio.TimerHandle | None = None
 
     def ask(self, peers: Iterable[str]) -> None:
-        """Queue the connections to these peers for replacement, if ``is_due``."""
+        """Queue the connections to these peers for the switch to TLS, if ``is_due``."""
         self._waiting |= dict.fromkeys(peer for peer in peers if self._is_due(peer))
         if self._waiting and self._timer is None:
             self._wait()
 
     def close(self) -> None:
-        """Cancel all pending replacements."""
+        """Cancel all pending switches of connections to TLS."""
         self._waiting.clear()
         if self._timer is not None:
             self._timer.cancel()

@@ -86,8 +86,8 @@ def flaw_of(accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> str:
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = accepting.wrap_bio(to_server, to_client, server_side=True)
     client = dialling.wrap_bio(to_client, to_server)
-    # The caller may be about to accept a connection. Keep the errors of this test
-    # handshake out of that connection's `Outcome`.
+    # This may run just before an incoming connection is accepted. Keep the errors of
+    # this test handshake out of that connection's `Outcome`.
     token = outcome.set(None)
     try:
         for side in (client, server, client, server):

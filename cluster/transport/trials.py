@@ -38,9 +38,9 @@ from cluster.transport.verdicts import (
     why_untrusted,
 )
 
-# The test handshakes are repeated while peers refuse our certificate or key, or while a
-# new certificate or key is still untested. The pause between the repetitions doubles up
-# to this limit.
+# The test handshakes are repeated while peers refuse our credentials (certificate or
+# shared key), or while new credentials are still untested. The pause between the
+# repetitions doubles up to this limit.
 RETRY_MAX_S = 5.0
 # If a peer closes the connection without a reason, we try once more after this pause.
 # The peer may just have been shutting down, and not refusing our certificate.
@@ -56,10 +56,10 @@ class Trials:
     trial as a rejected connection. Such a peer is tested only while we have new
     credentials to test, or if its last trial has failed.
 
-    ``judged(name, accepted, refused)`` is called after each round that has tested new
-    credentials. ``name`` is ``certificate`` or ``key``. ``accepted`` lists the peers
-    that accept the new credential, and ``refused`` maps each peer that refuses it to
-    the reason. For a shared key, the reason is empty.
+    ``judged(name, accepted, refused)`` is called after each round of trials that has
+    tested new credentials. ``name`` is ``certificate`` or ``key``. ``accepted`` lists
+    the peers that accept the new credential, and ``refused`` maps each peer that
+    refuses it to the reason. For a shared key, the reason is empty.
     """
 
     def __init__(
@@ -88,10 +88,10 @@ class Trials:
         self.problems: dict[str, Trouble] = {}
 
     def hurry(self) -> None:
-        """Note that the key or certificate files have changed, so peers are retested.
+        """Note that the key or certificate files have changed.
 
-        The test handshakes start at the next check of the files. Refusals of the former
-        credentials are forgotten.
+        Peers are then retested: the test handshakes start at the next check of those
+        files. Refusals of the former credentials are forgotten.
         """
         self._changed = True
         self._refusals.clear()
@@ -180,10 +180,10 @@ class Trials:
     ) -> dict[Way, Trouble | None]:
         """Test each of our credentials (``ways``) on one peer; return the results.
 
-        A result is the reason for the refusal, or None if the peer accepts. There is no
-        result if the peer did not answer, or does not support that kind of credentials.
-        New credentials are always tested. Credentials that are already in use are
-        tested only if the peer has accepted none of the credentials before them in
+        A result is the reason for the refusal, or None if the peer accepts. A
+        credential has no result if the peer did not answer, or does not support that
+        kind of credentials. New credentials are always tested. A credential that is
+        already in use is tested only if the peer has accepted no earlier item of
         ``ways``.
         """
         said: dict[Way, Trouble | None] = {}

@@ -7,9 +7,10 @@
     alert    responder -> initiator   instead of an answer: the reason to close
 
 The offer, the head of the answer, and the alert are not encrypted, and begin with the
-magic and the version. The head of the answer is the part before the responder's hello.
-Everything after that head is encrypted (see `sealing`). Later versions of the protocol
-must keep the magic bytes, the offset of the version, and the format of the alert.
+magic bytes and the version. The head of the answer is the part before the responder's
+hello. Everything after that head is encrypted (see `sealing`). Later versions of the
+protocol must keep the magic bytes, the offset of the version, and the format of the
+alert.
 """
 
 from dataclasses import dataclass
@@ -60,7 +61,10 @@ class Mode(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """The first handshake message. Its last three fields are only for shared keys."""
+    """The first handshake message.
+
+    Its last three fields are used only when the replicas authenticate by a shared key.
+    """
 
     mode: int
     initiator: str

@@ -257,7 +257,8 @@ class AsyncRegistry:
         """Like ``registered``, but without a block.
 
         The instance stays registered until the result is closed, the client is closed,
-        or ``asyncio.run`` ends. You need not keep the result or the client.
+        or ``asyncio.run`` ends. You need not keep a reference to the result or to the
+        client.
 
         >>> async def main():
         ...     async with AsyncRegistry(URLS) as registry:
@@ -403,7 +404,7 @@ class AsyncRegistry:
             after = page.next
 
     async def watch(self, name: str) -> View:
-        """Return a view of a service that the registry keeps up to date.
+        """Return a view of a service; the registry keeps the view up to date.
 
         >>> async def main():
         ...     async with AsyncRegistry(URLS) as registry:

@@ -105,7 +105,7 @@ class Registry:
     """A client of the service registry, for programs without asyncio.
 
     It may be used from many threads. After a fork, the child gets a client of its own,
-    and the registrations remain those of the parent.
+    and existing registrations still belong to the parent.
 
     >>> with Registry(URLS) as registry:
     ...     with registry.registered("billing", port=8080, drain_s=0) as me:
@@ -244,7 +244,8 @@ class Registry:
         """Like ``registered``, but without a block.
 
         The instance stays registered until the result is closed, the client is closed,
-        or the process ends. You need not keep the result or the client.
+        or the process ends. You need not keep a reference to the result or to the
+        client.
         """
         block = self.registered(name, port=port, host=host, drain_s=drain_s, **details)
         keeper = cast(Keeper | Deputy, block.__enter__())
@@ -313,7 +314,7 @@ class Registry:
             yield call
 
     def found(self, wanted: UrlName, wait_s: float = math.inf) -> tuple[Calls, View]:
-        """Return this client's ``Calls`` and the view of the service that a URL names.
+        """Return this client's ``Calls``, and a view of the service named in a URL.
 
         The integrations with HTTP libraries use this.
         """

@@ -17,24 +17,23 @@ from registry.client import file_options
 from registry.support.parsing.text_files import decode
 from registry.support.wording.redaction import redact_path
 
-# The most bytes that are read from a token file. It holds only one token and white
-# space, so a larger file is not a token file.
+# The most bytes that are read from a token file. Such a file holds only one token and
+# white space, so a larger file is not a token file.
 MAX_FILE_BYTES = 16 * 1024
-# After the secret in a token file has expired, how long it may take until the file has
-# a new secret.
+# How long a token file may still hold its expired secret before the new secret arrives.
 NEW_SECRET_S = 10.0
 TOKEN_SETTING = "SERVICE_REGISTRY_TOKEN"
 FILE_SETTING = "SERVICE_REGISTRY_TOKEN_FILE"
-# Standard input passes a token into a container without a file in the container, and
-# without showing the token in the process list.
+# Through standard input, a token can be passed into a container without creating a file
+# there, and without showing the token in the process list.
 _STDIN = "/dev/stdin"
-# The paths that shells use for process substitution, `<(...)`. Such a pipe is empty
-# after the first read.
+# The path prefixes of the pipes that shells create for process substitution, `<(...)`.
+# Such a pipe is empty after the first read.
 _DESCRIPTORS = ("/dev/fd/", "/proc/self/fd/")
 _SAFE = "https:"
 _PREFIX = "srt_"
-# A "file name" of at least this length may be a token given by mistake, so messages
-# redact it.
+# Messages redact a file name that has at least this many characters, because it may be
+# a token that was given by mistake.
 LONG_CHARS = 24
 # Quotes that env files may leave around a token. Tokens never contain these characters.
 _QUOTES = "\"'\u201c\u201d"
@@ -137,7 +136,7 @@ class Authorization:
 
     @property
     def has_token(self) -> bool:
-        """True if the settings had a token when last read, or a login is saved."""
+        """True if a token was configured at the last check, or a login is saved."""
         return bool(self._last or self._saved_login)
 
     @property
@@ -157,7 +156,8 @@ class Authorization:
             return self._logins[url]
         if self.is_withheld_from(url):
             return {}
-        # While the file is being replaced and cannot be read, use the last token.
+        # If the token file cannot be read, for example while it is being replaced, use
+        # the last token.
         with suppress(ValueError):
             self._last = authorization(self._token) or self._last
         return self._last or (self._saved_login(url) if self._saved_login else {})
@@ -181,9 +181,10 @@ class Rotation:
         self._until_s = None
 
     def may_be_under_way(self) -> bool:
-        """True if a request that was refused for an unknown token should be retried.
+        """True if a request should be retried after its token was refused as unknown.
 
-        That is so during the grace period, and only if the token comes from a file.
+        A retry is made only during the grace period, and only if the token comes from a
+        file.
         """
         if self._until_s is None:
             self._until_s = time.monotonic() + NEW_SECRET_S
@@ -194,7 +195,7 @@ class Rotation:
 
 
 def without_login(url: str) -> tuple[str, dict[str, str]]:
-    """Return an address without its user and password, and the header with them.
+    """Return the URL without its login, and a header that carries the login.
 
     >>> without_login("http://me:pass%20word@h:8100")
     ('http://h:8100', {'Authorization': 'Basic bWU6cGFzcyB3b3Jk'})

@@ -16,8 +16,8 @@
 The middle column is ``retry_safe``: yes means that repeating the call is harmless and
 may help. A write that ends with ``Unavailable`` may have taken effect. All writes of
 this library have the same effect however often they are sent, with one exception: a
-report of a call would count twice, unless it has the id of a tracked pick. If a report
-without that id may have arrived, its error has ``retry_safe = False``.
+repeated report of a call would count twice, unless it has the id of a tracked pick. If
+a report without that id may have arrived, its error has ``retry_safe = False``.
 """
 
 from urllib.parse import urlsplit
@@ -76,7 +76,7 @@ class UnknownServiceId(Refused):
 
 
 class ServiceIdTaken(Refused):
-    """The id is registered under another name."""
+    """The service id is already registered for another service."""
 
 
 class CatalogFull(Refused):
@@ -98,7 +98,7 @@ class LockHeld(Refused):
 
 
 class LockLost(RegistryError):
-    """The lock is no longer held, so its work must stop."""
+    """The lock is no longer held, so the work that it protects must stop."""
 
 
 class Unavailable(RegistryError):

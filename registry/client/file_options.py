@@ -1,8 +1,8 @@
 """Lets command-line options override the environment variables that name files.
 
-The command line uses this for ``--token-file`` and ``--ca-file``. Like a variable, an
-option applies to all clients in the process. The environment is not changed, so a
-program that the command starts does not inherit the command's token.
+The command line uses this for ``--token-file`` and ``--ca-file``. Like an environment
+variable, an option applies to all clients in the process. The environment is not
+changed, so a program that the command starts does not inherit the command's token.
 """
 
 from collections.abc import Iterator

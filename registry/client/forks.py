@@ -28,8 +28,8 @@ class PerProcess[T]:
         pid = os.getpid()
         if pid not in self._values:
             self._values.setdefault(pid, self._make())
-            # Remove the entries of ancestors: a later descendant may get the process id
-            # of an ancestor that has ended.
+            # Remove the values of ancestor processes from the dict: a later descendant
+            # may get the process id of an ancestor that has ended.
             for other in self._values.copy().keys() - {pid}:
                 self._inherited.append(self._values.pop(other, self._values[pid]))
         return self._values[pid]

@@ -162,6 +162,7 @@ class ServiceSummary(msgspec.Struct, frozen=True, kw_only=True):
     instances: int
     healthy: int
     # If this service is blocked, the name of the service that callers get instead;
-    # otherwise empty. A service is blocked if a service of another token had a
-    # conflicting name first. For example, `shop` blocks a later `Shop` or `shop:80`.
+    # otherwise empty. A service is blocked if another service with a conflicting name
+    # was registered first, with a different token. For example, `shop` blocks a later
+    # `Shop` or `shop:80`.
     barred_by: str = ""

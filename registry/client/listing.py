@@ -12,8 +12,9 @@ from registry.selection.defaults import USUAL, Defaults
 from registry.state.catalog.policies.policy import DEFAULT, BreakerSettings, Policy
 from registry.support.names.leader_tag import without_leader_tag
 
-# The instance fields that a view keeps. Events lack the other fields, and a list from a
-# read must equal the list that is built from events.
+# The instance fields that a view keeps. It drops the other fields because events lack
+# them: an instance list that was read from the registry must equal one that was built
+# from events.
 _LASTING = [
     n for n in Instance.__struct_fields__ if n not in ("last_heartbeat", "cause")
 ]
@@ -41,7 +42,7 @@ class Entry(msgspec.Struct, frozen=True):
 
     @property
     def is_on_trial(self) -> bool:
-        """True if only a half-open breaker keeps calls away from the instance."""
+        """True if the instance would get calls, but its breaker is half-open."""
         is_ready = self.instance.status == Status.HEALTHY and self.instance.weight > 0
         return is_ready and self.breaker == BreakerState.HALF_OPEN
 
@@ -108,7 +109,7 @@ class Listing(msgspec.Struct, frozen=True):
     def of(
         cls, instances: Iterable[Instance], index: int = 0, elected: Sequence[str] = ()
     ) -> Self:
-        """Return a listing without a policy.
+        """Return a `Listing` of these instances, for a service without a policy.
 
         ``elected`` holds the id of the service's leader.
         """
@@ -134,8 +135,8 @@ class Routing(msgspec.Struct, frozen=True):
     # The time (on the monotonic clock) at which each instance became available, by
     # ``host:port``. An instance's slow start is measured from that time.
     since_s: Mapping[str, float] = {}
-    # The addresses where an instance of this service was lost, or where a drained
-    # instance has ended. A failover must not send calls to these addresses; see
+    # The addresses at which an instance of this service was lost or a drained instance
+    # has ended. A failover must not send calls to these addresses; see
     # ``selection.destinations``.
     vacated: frozenset[tuple[str, int]] = frozenset()
 

@@ -94,7 +94,7 @@ class LoopThread:
                     thread.join(END_THREAD_WITHIN_S)
 
     def close_later(self, client: AsyncRegistry) -> None:
-        """Close a garbage collected client, without waiting. Any thread may call it."""
+        """Close a garbage-collected client without waiting; safe in any thread."""
         # Take no lock: the garbage collector can call this method in a thread that
         # already holds the lock.
         if self._running is not None and client in self._clients:
@@ -155,9 +155,10 @@ class LoopThread:
 
 shared = PerProcess(LoopThread)
 # Under uWSGI, a child process normally sends a registration's heartbeats; see
-# ``Deputy``. If that process cannot start, this loop thread sends them, so it cannot be
-# paused for uWSGI's forks. That is rarely a problem: the thread is idle between
-# heartbeats, so a fork seldom happens while the thread is working.
+# ``Deputy``. If that process cannot start, this loop thread sends them instead. The
+# thread therefore cannot be paused while uWSGI forks. That is rarely a problem: the
+# thread is idle between heartbeats, so a fork seldom happens while the thread is
+# working.
 never_paused = PerProcess(lambda: LoopThread(may_pause=False))
 atexit.register(lambda: shared().end())
 atexit.register(lambda: never_paused().end())
@@ -179,9 +180,9 @@ def wait_for[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -
 
 
 def _result[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
-    # Wait on a plain lock, which is safe against ctrl-C. With the futures of
-    # ``run_coroutine_threadsafe``, a ctrl-C can turn into a RuntimeError, or block the
-    # loop's thread.
+    # Wait on a plain lock, which a ctrl-C can interrupt safely. If we waited on a
+    # future of ``run_coroutine_threadsafe``, a ctrl-C could turn into a RuntimeError,
+    # or block the loop's thread.
     done = threading.Lock()
     done.acquire()
     task: asyncio.Task[T] | None = None
@@ -194,9 +195,9 @@ def _result[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) ->
 
     def finish(ended: asyncio.Task[T]) -> None:
         nonlocal task, outcome
-        # Drop the task here, in the loop's thread. If the waiting thread freed it, a
-        # ctrl-C during the task's finalizer would be lost, as Python ignores exceptions
-        # there.
+        # Drop the reference to the task here, in the loop's thread. If the waiting
+        # thread freed the task, a ctrl-C during the task's finalizer would be lost,
+        # because Python ignores exceptions in finalizers.
         task = None
         if ended.cancelled():
             outcome = ClientClosed(_CLOSED)

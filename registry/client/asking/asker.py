@@ -63,8 +63,8 @@ NOTHING_DONE = (429, 503)
 NO_INSTANCE = "no_available_instance"
 BUSY = ("overloaded", "too_many_watchers")
 _CHECK_S = 1.0
-# If a read with ``min_index`` fails after waiting this long, the client checks whether
-# the cluster has lost its data and restarted with an empty log. Normally an
+# If a read with ``min_index`` has waited this long and then fails, the client checks
+# whether the cluster has lost its data and restarted with an empty log. Normally an
 # acknowledged write reaches all replicas much sooner.
 LONG_WAIT_S = 1.0
 
@@ -140,7 +140,8 @@ class Asker:
         """Send a GET, and return a response that includes this client's own writes.
 
         ``waits_s`` is how long the replica may hold a blocking query while it waits for
-        a change. ``min_index`` is a further Raft index that the response must include.
+        a change. The response must also include all writes up to the Raft index
+        ``min_index``.
         """
         # If the read must wait for the index that an earlier read has returned, give
         # its first try a short timeout. The cluster may have lost its data, and then no
@@ -200,7 +201,7 @@ class Asker:
         body: object = None,
         timeout_s: float | None = None,
     ) -> ReplicaResponse:
-        """Send a write. Later reads of this client will include it."""
+        """Send a write. This client's later reads will show its effect."""
         before = self.writes.min_index
         answer = await self._ask(method, path, body, timeout_s=timeout_s)
         self.writes.wrote(answer.index, before=before)
@@ -394,8 +395,9 @@ class Asker:
         """Return True if a replica lacks ``index`` because its cluster lost its data.
 
         An acknowledged write reaches every replica that has contact with the leader
-        within milliseconds. If this replica has contact but a smaller index, the
-        cluster has lost its data, and its index has restarted from 1.
+        within milliseconds. So if the replica at ``url`` has such contact but its index
+        is below ``index``, the cluster has lost its data, and its index has restarted
+        from 1.
         """
         try:
             answer = await self._transport.exchange(

@@ -29,7 +29,8 @@ _open: dict[weakref.ref[CallerName], None] = {}
 def unnoted(is_unnoted: bool = True) -> Iterator[None]:
     """Tell the registry not to record the client as a caller for these requests.
 
-    This applies to the requests of the block, and of the tasks that the block creates.
+    This applies to the requests made in the ``with`` block, and in the tasks that the
+    block creates.
     """
     before = _is_unnoted.set(is_unnoted)
     try:
@@ -43,7 +44,7 @@ def failing_over(fails_over: bool) -> Iterator[None]:
     """Tell the registry that this client applies the failover policies itself.
 
     This applies to the reads in the ``with`` block. Normally, a read that finds no
-    instance marks the service as down. A read in the block does not mark it as down if
+    instance marks the service as down. Within the block, such a read does not do so if
     the service has a failover policy.
     """
     before = _fails_over.set(fails_over)
@@ -80,8 +81,8 @@ class CallerName:
         # The first service that the client keeps registered.
         self._kept = ""
         # The service that the client has registered with ``register``; None if there is
-        # none. It is "" if the client has registered several services. The client is
-        # then registering other programs, so none of the names is its own.
+        # none. It is "" if the client has registered several services. Such a client
+        # registers on behalf of other programs, so none of those names is its own.
         self._single: str | None = None
         self._pid = os.getpid()
         self.name = self._best_name()

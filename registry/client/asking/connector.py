@@ -1,9 +1,9 @@
 """A subclass of aiohttp's connector, for the client and the syncs.
 
-It resolves names with the system's resolver, and can close all its sockets at shutdown.
-aiohttp alone cannot: a closed TLS connection keeps its socket until the replica
-confirms the close, for up to 30 s. If the request was cancelled or timed out, aiohttp
-no longer tracks that connection.
+This connector resolves names with the system's resolver, and can close all its sockets
+at shutdown. aiohttp's own connector cannot close them all. A closed TLS connection
+keeps its socket until the replica confirms the close, for up to 30 s. And if the
+request was cancelled or timed out, aiohttp no longer tracks that connection.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ class Connector(DeadHostConnector):
         return connection
 
     async def abort_rest(self) -> None:
-        """Close the sockets that ``close`` left open. Call it on the sockets' loop."""
+        """Close the sockets that ``close`` left open. Call this on their event loop."""
         if not self._with_tls:
             return
         for transport in list(self._with_tls.values()):

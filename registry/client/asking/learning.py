@@ -118,7 +118,7 @@ class Learning:
         return url in self._replicas.urls
 
     def header(self, url: str, *, is_stream: bool) -> dict[str, str]:
-        """Return the header that asks a replica for the member list if that changed.
+        """Return the header that asks for the member list in case it has changed.
 
         Raises NotInUse for a learned address that may no longer be used.
         """
@@ -209,8 +209,8 @@ class Learning:
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._has_failed.wait(), rest_s)
             elif given is _Grade.GONE:
-                # Pause longer in an outage: all clients probe then, and each probe
-                # costs the replica a handshake.
+                # Pause longer during an outage, because all clients are probing at that
+                # time, and each probe costs the replica a handshake.
                 await asyncio.sleep(min(rest_s, self._replicas.longest_dropped_s))
 
     async def _choose(self) -> _Grade:

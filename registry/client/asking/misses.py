@@ -24,7 +24,7 @@ BEFORE_READ_S = 0.5
 # that had no instance.
 PAUSE_S = 5.0
 MAX_PENDING = 1_000
-# Timeout of the last reads, when the client closes.
+# The timeout for sending the queued reports when the client closes.
 CLOSE_S = 1.0
 
 _log = logging.getLogger("registry.client")
@@ -59,7 +59,7 @@ class Misses:
                 self._task.get_loop().call_soon_threadsafe(self._added.set)
 
     async def close(self) -> None:
-        """Send the queued reports, as a script often exits when a lookup fails."""
+        """Send the queued reports, since a script often exits after a failed lookup."""
         if self._task is None:
             return
         self._task.cancel()

@@ -60,10 +60,10 @@ def request(
 
     The request fails if the replica sends nothing for ``timeout_s``. With
     ``unix_socket`` the request goes through that socket instead of the network. With
-    ``ip_address`` it goes to that address, and the host of the URL is not looked up; a
-    certificate must still be for that host. ``tls`` is for https; by default the
-    system's certificate authorities are trusted, or those in SSL_CERT_FILE. Raises one
-    of FAILURES.
+    ``ip_address`` it goes to that address, and the host of the URL is not looked up;
+    the server's certificate must still be valid for the URL's host. ``tls`` is for
+    https; by default the system's certificate authorities are trusted, or those in
+    SSL_CERT_FILE. Raises one of FAILURES.
     """
     parts = urlsplit(url)
     connect_timeout_s = min(connect_timeout_s, timeout_s)

@@ -15,14 +15,14 @@ from registry.support.parsing.pem_files import CERTIFICATE, require_pem
 NOT_A_REGISTRY = "the answer does not come from a service registry"
 NOT_LISTENING = "nothing listens there"
 UNKNOWN_HOST = "the host name cannot be resolved"
-# OpenSSL's own variable. It names the file of certificate authorities that the whole
-# process trusts.
+# OpenSSL's own environment variable. It names a file with the certificate authorities
+# that the whole process trusts.
 OPENSSL_SETTING = "SSL_CERT_FILE"
 # OpenSSL's codes for a certificate authority that is not trusted here. Other codes
 # mean, for example, that the certificate has expired or is for another name.
 UNKNOWN_AUTHORITY = (7, 18, 19, 20, 21, 30)
-# OpenSSL's code for a CA certificate without keyUsage, which only strict verification
-# rejects.
+# OpenSSL's error code for a CA certificate without keyUsage. Only strict verification
+# rejects such a certificate.
 NO_KEY_USAGE = 92
 _PORTS = {"http": 80, "https": 443}
 

@@ -10,14 +10,14 @@ replica, called its home. After a failover, `homing.py` brings the client back t
 The pauses have jitter, so that clients that lost a replica at the same time do not
 return at the same time.
 
-An overloaded replica rejects the most expensive kind of request first (``services``,
-``events``, ``heartbeat`` ...). The client backs off only from the rejected kind. If it
-also held back its heartbeats because lookups are rejected, it would soon lose its
-registrations.
+Each request has a kind, such as ``services``, ``events`` or ``heartbeat``. An
+overloaded replica rejects the most expensive kind first. The client backs off only from
+the rejected kind. If it also held back its heartbeats because lookups are rejected, it
+would soon lose its registrations.
 
-A replica that hangs costs a whole timeout, and three replicas of seven may hang at
-once. So replicas that have timed out are tried last, and while a request is slow, the
-next replicas are probed in advance.
+Each replica that hangs delays a request by a whole timeout, and three replicas of seven
+may hang at once. So replicas that have timed out are tried last, and while a request is
+slow, the next replicas are probed in advance.
 
 This module does no I/O.
 """
@@ -44,9 +44,10 @@ LONGEST_BUSY_S = 15.0
 # replicas for this long.
 STALE_S = 30.0
 LOOK_AHEAD_EVERY_S = 1.0
-# The client avoids its home replica for AVOIDED_S in two cases. Either the replica
-# reports that it is busy, or the client has moved back to it and must fail over again
-# within SETTLING_S. During that time, another replica is the home.
+# The client avoids its preferred (home) replica for AVOIDED_S in two cases. Either that
+# replica reports that it is busy, or the client has to fail over again within
+# SETTLING_S of moving back to it. While that replica is avoided, another replica serves
+# as the home.
 AVOIDED_S, SETTLING_S = 600.0, 10.0
 # For this long after the client switches replica without a failure (see ``moved_s``),
 # its reads ask for the newest index that it has seen. That is long enough: a replica
@@ -72,13 +73,14 @@ class Replicas:
     def __init__(self, urls: Sequence[str], random: Callable[[], float]) -> None:
         """``urls``: at least one. ``random``: uniform in [0, 1)."""
         self.given = tuple(dict.fromkeys(urls))
-        # The replica addresses in use: those that the user configured, or, while these
-        # fail, those learned from the cluster (`learning.py`).
+        # The replica addresses in use. Normally these are the ones that the user
+        # configured. While those fail, they are the ones learned from the cluster
+        # (`learning.py`).
         self.urls = self.given
         self.on_all_failed: Callable[[], None] = lambda: None
-        # ``on_away`` is called when the client may no longer be at its home replica.
-        # ``on_settled`` is called with the replica's URL when the client has moved
-        # home.
+        # ``on_away`` is called when the client may have left its preferred (home)
+        # replica. ``on_settled`` is called with that replica's URL when the client has
+        # moved back to it.
         self.on_away: Callable[[], None] = lambda: None
         self.on_settled: Callable[[str], None] = lambda _: None
         self.longest_dropped_s = LONGEST_DROPPED_S
@@ -89,7 +91,7 @@ class Replicas:
         self._at = int(self._lot * len(self.urls))
         # The replica at which the client has settled. That replica gets all requests
         # and streams. After a failover this is empty, until the client has moved back
-        # to its home replica.
+        # to its preferred (home) replica.
         self.settled = self.urls[self._at]
         self._settled_s = -math.inf
         # When the client last changed replica for a reason other than a failure.
@@ -119,7 +121,7 @@ class Replicas:
         return first, max(0.0, self._until_s(first, kind) - now_s)
 
     def use(self, urls: Sequence[str]) -> None:
-        """Choose among these addresses from now on."""
+        """From now on, choose the replica for each request among ``urls``."""
         present, self.urls = self.urls[self._at], tuple(urls)
         if present not in self.urls:
             present, self.settled = self.urls[int(self._lot * len(self.urls))], ""
@@ -132,7 +134,7 @@ class Replicas:
         self._silent = {url: v for url, v in self._silent.items() if url in kept}
 
     def home(self, now_s: float) -> str:
-        """Return the client's home replica, or "" if all are avoided as busy."""
+        """Return the preferred (home) replica; "" if all are avoided as busy."""
         place, second_lot = divmod(self._lot * len(self.urls), 1)
         free = [url for url in self.urls if self._avoided.get(url, 0.0) <= now_s]
         if self.urls[int(place)] in free:
@@ -140,9 +142,10 @@ class Replicas:
         return free[int(second_lot * len(free))] if free else ""
 
     def is_settled(self, now_s: float) -> bool:
-        """True if the client is at its home replica, and that home is permanent.
+        """True if the client uses its home replica, and that home is permanent.
 
-        A home is temporary while the client's first choice is avoided as busy.
+        The home replica is the one that this client prefers. Another replica serves as
+        a temporary home while the client avoids its first choice for being busy.
         """
         return self.settled == self.home(now_s) == self.home(math.inf)
 
@@ -156,9 +159,9 @@ class Replicas:
             self.on_settled(url)
 
     def avoid(self, url: str, now_s: float) -> None:
-        """Use a replica other than ``url`` as the home for the next AVOIDED_S.
+        """Prefer a replica other than ``url`` for the next AVOIDED_S.
 
-        The client keeps using ``url`` until the new home has passed a probe.
+        The client keeps using ``url`` until that other replica has passed a probe.
         """
         if url in self.urls and len(self.urls) > 1:
             self._avoided[url] = now_s + AVOIDED_S
@@ -244,8 +247,8 @@ class Replicas:
 class RetryBudget:
     """Limits the retries of a client, not counting the first try of each call.
 
-    A token bucket, like Finagle's: whatever goes wrong, each client sends at most
-    ``PER_S`` more requests a second than usual.
+    This is a token bucket, like Finagle's. Whatever goes wrong, retries add at most
+    ``PER_S`` requests per second to a client's usual rate.
     """
 
     MAX_RETRIES = 10.0
@@ -274,8 +277,8 @@ class OwnWrites:
     """Tracks the index that a replica must have reached to serve this client's reads.
 
     Within one cluster, a write that began after another write had ended has a larger
-    index. So a smaller index proves that the cluster has lost its data and restarted
-    with an empty log.
+    index. If it has a smaller index, that proves that the cluster has lost its data and
+    restarted with an empty log.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Resumes TLS sessions, which spares a replica the signature of a full handshake.
+"""Resumes TLS sessions, so that a replica need not sign a full handshake.
 
 Neither asyncio nor aiohttp has a parameter for a TLS session. But asyncio and uvloop
 both create each connection with the context's ``wrap_bio``, which has that parameter.
@@ -14,7 +14,7 @@ import aiohttp
 from registry.client.asking.addresses import MAX_REPLICAS
 from registry.support.bounded_map import BoundedMap
 
-# How often a full handshake is forced. Resuming a session does not verify the
+# How often a full TLS handshake is forced. Resuming a TLS session does not verify the
 # certificate again, and yields a new session that can also be resumed. So without this
 # limit, an expired certificate would be accepted forever.
 VERIFY_EVERY_S = 3_600.0
@@ -29,8 +29,9 @@ class _Resuming:
     _verify_at_s = 0.0
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-        # Read the previous connection's session now, and not when that connection was
-        # made: TLS 1.3 sends the session ticket only after the handshake.
+        # Read the previous connection's TLS session only now. It was not available when
+        # that connection was made, because TLS 1.3 sends the session ticket only after
+        # the handshake.
         if self._last is not None and self._last.version():
             self._session = self._last.session
         if time.time() >= self._verify_at_s:
@@ -61,9 +62,9 @@ class TlsSessions:
         """Return the argument ``ssl`` for aiohttp's request to this replica."""
         if isinstance(self._context, bool):
             return self._context
-        # gevent may replace the class ``ssl.SSLContext`` at any time. aiohttp verifies
-        # no certificate if it gets an instance of the old class. So if the cached
-        # context is of the old class, create a new one.
+        # gevent may replace the class ``ssl.SSLContext`` at any time. If aiohttp then
+        # gets a context of the old class, it skips certificate verification. So if the
+        # cached context is of the old class, create a new one.
         if not isinstance(self._by_url.get(url), ssl.SSLContext):
             resuming = _resuming(ssl.SSLContext)(ssl.PROTOCOL_TLS_CLIENT)
             resuming.context = self._context

@@ -1,4 +1,4 @@
-"""One HTTP request to one replica, with limits of time and size, without retries."""
+"""One HTTP request to one replica, with time and size limits, and no retries."""
 
 import asyncio
 import logging
@@ -40,8 +40,8 @@ MAX_CONNECTIONS = 64
 # no request uses a connection that is just being closed.
 IDLE_S = 60.0
 # A pooled connection is closed once the replica's host has been silent for this long.
-# Two tries that time out take about this long, so a request's third try does not get a
-# dead connection from the pool.
+# This is about the duration of two tries that time out, so a request's third try does
+# not get a dead connection from the pool.
 POOLED_DEAD_S = 6
 _DNS_S = 10
 _READY = "/ready?leader=1"
@@ -139,7 +139,7 @@ class HttpTransport:
         self._headers = {"Accept": "application/json", **(headers or {})}
         is_named = CALLER_HEADER.lower() in map(str.lower, self._headers)
         self._caller = None if is_named else caller
-        # One session for each purpose in ``_MAX_CONNECTIONS_FOR``.
+        # One aiohttp session for each purpose in ``_MAX_CONNECTIONS_FOR``.
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
@@ -151,7 +151,7 @@ class HttpTransport:
         self._streams: dict[aiohttp.ClientResponse, str] = {}
 
     def learn_for(self, replicas: Replicas, memory: Memory | None = None) -> None:
-        """Learn the addresses of other replicas, unless that could leak a secret.
+        """Learn other replicas' addresses, unless using them could leak a secret.
 
         Also start to move the client back to its preferred (home) replica after a
         failover. Raises ValueError for a wrong setting.
@@ -325,7 +325,7 @@ class HttpTransport:
                 response.close()
 
     def _session(self, purpose: str) -> aiohttp.ClientSession:
-        """Return the session for one purpose. Raises ClientClosed."""
+        """Return the aiohttp session for one purpose. Raises ClientClosed."""
         if self._is_closed:
             raise ClientClosed("this client is closed")
         running = asyncio.get_running_loop()

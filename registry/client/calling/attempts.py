@@ -184,7 +184,7 @@ class Attempts:
         self._calls.bodies.began(self.call, request, headers)
 
     def limited_s(self, limit_s: float | None) -> float | None:
-        """Return ``limit_s``, or the policy's headers timeout if that is shorter."""
+        """Return the shorter of ``limit_s`` and the policy's header timeout."""
         if (timeout_s := self.call.timeout_s) is None:
             return limit_s
         return timeout_s if limit_s is None else min(limit_s, timeout_s)

@@ -27,7 +27,8 @@ MAX_REQUESTS = 4_096
 class Bodies:
     """Remembers which requests get a response body that ends promptly.
 
-    Threads can share it without a lock: at worst, a race forgets a request.
+    Threads can share it without a lock: at worst, a race condition makes it forget a
+    request.
     """
 
     def __init__(self) -> None:

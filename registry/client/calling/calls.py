@@ -68,8 +68,9 @@ LATE_S, LOOK_EACH_S = 1.0, 0.5
 # The maximum number of watched services. Each called service is watched. At this limit,
 # the least recently used view is closed.
 MAX_VIEWS = 1_000
-# The maximum number of concurrent name lookups. If the replica fails, the retry budget
-# is large enough for this many lookups to retry at another replica.
+# The maximum number of concurrent lookups of service names. If the current replica
+# fails, the retry budget is large enough for this many lookups to retry at another
+# replica.
 MAX_LOOKUPS = 12
 # How long to wait before a name without instances is looked up again. LOOK_AGAIN_S
 # applies if the client watches that service, and UNKNOWN_AGAIN_S if it does not.
@@ -77,7 +78,7 @@ LOOK_AGAIN_S, UNKNOWN_AGAIN_S = 5.0, 1.0
 # A URL may have lost the letter case of a name. So even if a service of that name is
 # already watched, a call first asks the registry for other spellings (such as `Shop`
 # for `shop`). The call waits at most SPELLING_S for the result. If the watched service
-# has no instances, it waits only EMPTY_SPELLING_S.
+# has no instances, the call waits only EMPTY_SPELLING_S.
 SPELLING_S, EMPTY_SPELLING_S = 1.0, 0.2
 NOT_PERMITTED = 403
 CASE_NOTE = (
@@ -96,7 +97,8 @@ class Choice(TypedDict, total=False):
     exclude: Collection[str]
     headers: Headers
     attributes: Mapping[str, object]
-    # A call that takes longer counts as slow; default: the policy's ``slow_ms``.
+    # A call that takes longer than this counts as slow. The default is the policy's
+    # ``slow_ms``.
     slow_s: float
 
 
@@ -107,11 +109,13 @@ class Call(CallState):
     # The hash is set only for a first try, and only if the service has several
     # versions.
     is_first, key_hash = True, 0
-    # Flags for a call that keeps waiting for its response. ``was_compared``: the
-    # statistics that compare versions have counted the call as given up. ``was_hung``:
-    # the call was reported as HUNG instead of OVERDUE, because the registry has sent no
-    # limit for overdue calls (older replicas send none). ``was_late``: the call has
-    # waited for LATE_S.
+    # Flags for a call that keeps waiting for its response:
+    #
+    # - ``was_compared``: the statistics that compare versions have counted the call as
+    #   given up.
+    # - ``was_hung``: the call was reported as HUNG instead of OVERDUE, because the
+    #   registry has sent no limit for overdue calls (older replicas send none).
+    # - ``was_late``: the call has waited for LATE_S.
     was_compared = was_hung = was_late = False
     # Called on the client's loop every LOOK_EACH_S, once the call has waited for
     # LATE_S.
@@ -122,7 +126,7 @@ class Call(CallState):
         # After a failover, ``view`` and ``service`` refer to the failover service, not
         # to the requested service.
         self.view, self.service = view, view.name
-        # The policy's timeout for the response headers, or None.
+        # The policy's timeout for receiving the response headers, or None.
         self.timeout_s = view.timeout_s
 
 
@@ -141,21 +145,21 @@ class Calls:
         self._beginning: dict[object, asyncio.Task[View]] = {}
         self._lookups = asyncio.Semaphore(MAX_LOOKUPS)
         self._kept: set[str] = set()
-        # Once this many watched services have no instances, a name in a URL is watched
-        # only if the registry knows that service.
+        # Once this many watched services have no instances, the client starts to watch
+        # a service named in a URL only if the registry knows that service.
         self.max_empty_views = MAX_VIEWS
-        # The kind of a call's tracing span. It is not CLIENT, because in an application
-        # the HTTP library's instrumentation creates the CLIENT span.
+        # The OpenTelemetry kind of a call's span. It is not CLIENT, because in an
+        # application the HTTP library's instrumentation creates the CLIENT span.
         self.span_kind = "INTERNAL"
         self._retries = ExpectedRetries()
-        # The calls in progress, and the time of the next report on calls that are still
-        # waiting for a response.
+        # ``_running`` holds the calls in progress. ``_report_s`` is when the client
+        # next reports the calls that are still waiting for a response.
         self._running: dict[Call, None] = {}
         self._report_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.bodies = Bodies()
-        # How many calls the caller has abandoned, for metrics. A call that had hung
-        # counts only under ``HUNG``, and not also under ``GIVEN_UP``.
+        # How many calls the caller has abandoned, for metrics. If an abandoned call was
+        # hanging, it counts only under ``HUNG``, and not also under ``GIVEN_UP``.
         self.abandoned = {GIVEN_UP: 0, HUNG: 0}
 
     @property
@@ -180,7 +184,7 @@ class Calls:
             if error.status != 404:
                 raise
             # Either the URL is wrong, or the replica runs release 0.1.0, which has no
-            # ``/access``. A request for ``/services`` tells which.
+            # ``/access``. Request ``/services`` to tell the two cases apart.
             await self._source.asker.look("/services", timeout_s=timeout_s)
 
     def keep(self, name: str) -> None:
@@ -224,7 +228,7 @@ class Calls:
         return view if time.monotonic() < again_s else None
 
     async def close(self) -> None:
-        """Forget all views. The event feed that updates the views also closes them."""
+        """Forget all views. They are closed by the event feed that updates them."""
         self._views.clear()
         if self._timer is not None:
             self._timer.cancel()
@@ -275,8 +279,9 @@ class Calls:
         When a machine drops packets, calls to it do not fail for a long time. So a late
         call also makes the client read the instance list again.
 
-        ``now_s`` is when this check was due, not the current time. If the process has
-        been paused since then, responses may have arrived that it has not read yet.
+        ``now_s`` is when this check was due, not the current time. The process may have
+        been paused since then, and may not have read the responses that arrived during
+        the pause.
         """
         self._timer = asyncio.get_running_loop().call_later(
             LOOK_EACH_S,
@@ -300,11 +305,10 @@ class Calls:
         """Report a call that has waited so long that it may never end.
 
         After ``HANGS_S``, the statistics that compare a service's versions count the
-        call as given up. If the call succeeds later, they do not count that success.
-        Otherwise long polls would distort the comparison: the long polls to an old
-        version would already be succeeding, while those to a new canary would all still
-        be waiting. The canary would then look worse. If the call fails later, that
-        failure is still counted.
+        call as given up. If the call fails later, they also count that failure. But
+        they ignore a later success, because long polls would distort the comparison:
+        the long polls to an old version would already be succeeding, while those to a
+        new canary would all still be waiting. The canary would then look worse.
         """
         limit_s = self._reporter.overdue_s.get(call.service, 0.0)
         name = name_of(call.instance)
@@ -358,8 +362,9 @@ class Calls:
     def _remember(self, wanted: UrlName, view: View) -> View:
         self._refused.pop(wanted, None)
         if wanted not in self._found and len(self._found) >= 4 * MAX_VIEWS:
-            # Evict the newest entry, not the oldest. A flood of different spellings
-            # then replaces only its own entries, and the older names stay cached.
+            # Evict the newest entry, not the oldest. In a flood of different spellings,
+            # each then evicts only the previous spelling, and the older names stay
+            # cached.
             self._found.popitem()
         self._found[wanted] = view.name, time.monotonic() + LOOK_AGAIN_S
         return view
@@ -381,7 +386,7 @@ class Calls:
                 return await self.view(wanted.name)
             name = await self._registered_name(wanted)
             # If a name was not found before and is requested again, it probably belongs
-            # to a stopped service, and is no typo. So let the registry record this
+            # to a stopped service, and is not a typo. So let the registry record this
             # client as a caller of that service.
             if self._has_room(name) or await self._source.exists(
                 name, is_noted=is_repeated
@@ -396,7 +401,7 @@ class Calls:
         raise NoInstance(f"{name} has no healthy instance", code="no_instance")
 
     def _has_room(self, name: str) -> bool:
-        """True if there is room to watch ``name`` even if no such service exists."""
+        """True if the limits allow watching ``name``, even as an unknown service."""
         if name in self._views or name.lower() in self._kept:
             return True
         empty = sum(not view.instances for view in self._views.values())
@@ -421,7 +426,8 @@ class Calls:
         try:
             found = await alike(wanted.name, read)
         except Refused, Unavailable:
-            # A token that is limited to some services is not allowed to list all names.
+            # A token that is limited to some services is not allowed to list the names
+            # of all services.
             return wanted.name
         names = list(dict.fromkeys(meant[name] or name for name in found))
         if wanted.has_port and not names:
@@ -431,7 +437,7 @@ class Calls:
     async def refresh(self, view: View) -> None:
         """Reread a view's service, and its failover services, from the registry.
 
-        The view may also be one that ``watch`` has returned.
+        This also accepts a view that ``watch`` has returned.
         """
         await self._source.refresh(view)
 
@@ -534,8 +540,8 @@ class Calls:
             took_s=took_s,
             is_slow=call.is_slow,
             first=first,
-            # Mark an overdue call as excused, so that the circuit breakers do not count
-            # it twice: they counted it when it was reported as overdue.
+            # The circuit breakers have already counted an overdue call when it was
+            # reported. Mark the call as excused, so that they do not count it twice.
             is_excused=call.is_excused or (call.is_overdue and not call.was_hung),
             key=call.key,
             status=status,

@@ -2,8 +2,8 @@
 
 HTTP libraries write host names in lower case, so ``registry://OrderService/`` arrives
 as ``orderservice``. Service names are case-sensitive. A registry can have 100,000
-names, which it keeps sorted. So the search reads only those parts of the sorted list
-(pages of the paginated response) that can contain a spelling of the name:
+names, which it keeps sorted. The registry returns that list in parts (pages), and the
+search reads only the pages that can contain a spelling of the name:
 
     ORDERSERVICE ... OrderService ... oRDERSERVICE ... orderservice
     |<- one page ->|                 |<- one page ->|
@@ -163,7 +163,7 @@ def _next_spelling(name: str, after: str) -> str:
 
 
 def choose(wanted: UrlName, names: list[str]) -> str:
-    """Return the one of ``names`` that the URL refers to. Raises InvalidRequest."""
+    """Return the name in ``names`` that the URL means. Raises InvalidRequest."""
     if wanted.is_exact and wanted.name in names:
         return wanted.name
     if len(names) > 1:

@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterable, Iterator
 
 from registry.client.picking.call_state import CallState
 
-# HTTP libraries apply a timeout to each whole write, so larger writes are split into
-# pieces of this size.
+# HTTP libraries apply their timeout to a write as a whole, so writes are split into
+# pieces of at most this size.
 PIECE_BYTES = 64 * 1024
 
 

@@ -1,7 +1,7 @@
 """Reports the outcomes of calls to the registry in batches, and failures promptly.
 
-Any thread may count a call; one task sends the reports. A report that may have arrived
-is not sent again, as its calls would be counted twice.
+Any thread may count a call; one task sends the reports. If a report may already have
+reached the registry, it is not sent again, because its calls would be counted twice.
 
 If every error were reported promptly, the registry would learn of a new instance's
 errors seconds before it learned of that instance's successes. With many callers, an
@@ -53,17 +53,18 @@ from registry.support.names.addresses import NO_INSTANCE
 # A report is due SUCCESS_S after the first unreported call, or FAILURE_S after a call
 # to an instance has failed.
 FAILURE_S = 0.25
-# An event about a service makes all callers end their deferrals for that service at the
-# same moment. So each caller delays its report by a random time of up to SPREAD_S. Even
-# with the delay of the event stream, the report is then sent within SUCCESS_S.
+# An event about a service makes all callers stop deferring their reports on that
+# service at the same moment. So each caller delays its report by a random time of up to
+# SPREAD_S. Even with the delay of the event stream, the report is then sent within
+# SUCCESS_S.
 SPREAD_S = 3.0
-# The replica that responds to a report may lag this far behind the replica that sends
-# the event stream. So the client ignores a deferral that the response offers if there
-# was a recent event about the service: one that arrived after the report was sent, or
-# less than BEHIND_S before that.
+# The response to a report can offer a deferral: permission to delay further reports on
+# a service. The responding replica may lag this far behind the replica that sends the
+# event stream. So the client ignores the offer if an event about the service arrived
+# after the report was sent, or less than BEHIND_S before it was sent.
 BEHIND_S = 1.0
-# If calls to more instances than this are unreported, the report is due after FAILURE_S
-# instead of SUCCESS_S.
+# If more than this many instances have unreported calls, the report is due after
+# FAILURE_S instead of SUCCESS_S.
 MAX_INSTANCES = 400
 # The maximum number of instances with unreported calls. Calls to further instances are
 # not counted. The limit is reached only while the registry hangs.
@@ -72,8 +73,8 @@ MAX_WAITING_INSTANCES = 10_000
 # 1,000 entries and 256 KiB per request.
 MAX_ENTRIES, MAX_BODY_BYTES = 1_000, 128 * 1024
 # A report has at most MAX_SAMPLE latency samples per instance. If the report covers
-# many instances (up to MAX_INSTANCES), they get fewer each, so that the total stays
-# within MAX_SAMPLES.
+# many instances (up to MAX_INSTANCES), each instance gets fewer samples, so that the
+# total stays within MAX_SAMPLES.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
 # In a deferred report, all instances of a service together get only DEFERRED_SAMPLES
 # latency samples, because each sample costs the busy replica CPU time. The limit per
@@ -161,12 +162,11 @@ class Counts(msgspec.Struct, omit_defaults=True):
     excused: int = 0
     deferred_ms: int = 0
     are_old: bool = False
-    # The hash of the routing key if all these calls had the same routing key; otherwise
-    # 0.
+    # The hash of the routing key if all these calls had the same one, or else 0.
     key_hash: int = 0
     sample_ms: list[float] = []
-    # The default is one group of 0 calls, and not an empty list. The registry would
-    # take an empty list to mean that all calls were first tries.
+    # The default is one ``FirstTries`` group with 0 calls, and not an empty list. The
+    # registry would take an empty list to mean that all calls were first tries.
     first_tries: tuple[FirstTries, ...] = msgspec.field(
         default_factory=lambda: (FirstTries(0),)
     )
@@ -284,9 +284,10 @@ class Tally:
         self._reported: set[tuple[str, str]] = set()
         # When the deferral of each service began, and when it ends.
         self._deferred: dict[str, tuple[float, float]] = {}
-        # A random time offset for this client. A deferral ends at this offset plus a
-        # multiple of the deferral's length. So the deferrals of one client end together
-        # and share a report, while the reports of different clients are spread out.
+        # A random time offset for this client. A deferral (a period in which the
+        # reports on a service are delayed) ends at this offset plus a multiple of its
+        # length. So the deferrals of one client end together and share a report, while
+        # the reports of different clients are spread out.
         self._phase_s: float | None = None
         # The number of calls that were not counted because of MAX_WAITING_INSTANCES.
         self.dropped = 0
@@ -377,8 +378,8 @@ class Tally:
         if self._phase_s is None:
             self._phase_s = _random.random() * DEFER_S
         ends_s = now_s + for_s - (now_s - self._phase_s) % for_s
-        # More calls may have ended while the last report was in flight. Start the
-        # deferral only if all of them may be deferred.
+        # More calls may have ended while the last report was in flight. Start to defer
+        # this service's reports only if all of those calls may be deferred.
         waiting = [e for key, e in self._entries.copy().items() if key[0] == service]
         if all(entry.may_wait for entry in waiting):
             self._deferred[service] = now_s, ends_s
@@ -386,7 +387,7 @@ class Tally:
                 entry.deferred_s = min(entry.deferred_s, now_s)
 
     def hurry(self, services: Iterable[str], now_s: float) -> bool:
-        """End these services' deferrals; return True if the report is due earlier."""
+        """Stop deferring these services' reports; True if the report is due earlier."""
         ended = {name for name in services if self._deferred.pop(name, None)}
         has_calls = ended and any(name in ended for name, _ in list(self._entries))
         return bool(has_calls) and self._is_sooner(now_s + _random.random() * SPREAD_S)
@@ -424,9 +425,9 @@ class Reporter:
 
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
-        # Returns True if the client gets a service's events from an event stream.
-        # Reports may be deferred only for such a service, because only then does each
-        # event call ``hurry``, which ends the deferral.
+        # A function that returns True if the client gets a service's events from an
+        # event stream. Reports may be deferred only for such a service, because each of
+        # its events calls ``hurry``, which ends the deferral.
         self.is_followed: Callable[[str], bool] = lambda _: False
         self._hurried_s = BoundedMap[str, float](MAX_WAITING_INSTANCES)
         self._tally = Tally()
@@ -480,13 +481,13 @@ class Reporter:
                 status=status,
             )
         if is_sooner and self._loop is not None:
-            # RuntimeError means that the loop is closed, so the last report has been
-            # sent.
+            # RuntimeError means that the loop is closed, so the final report has
+            # already been sent.
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._sooner.set)
 
     def hurry(self, services: Collection[str]) -> None:
-        """End the deferrals of services that had an event. Call it on the loop."""
+        """Stop deferring reports on services that had an event. Call on the loop."""
         now_s = time.monotonic()
         for service in services:
             self._hurried_s.put(service, now_s)
@@ -543,7 +544,8 @@ class Reporter:
         except RegistryError as error:
             _log.debug("A report of calls was not accepted: %s", error)
             # Warn once if the token lacks the permission to report. If the replica
-            # refuses only some entries, it sends a warning, which the transport logs.
+            # refuses only some entries of the report, the replica itself sends a
+            # warning, and the transport logs that warning.
             lacks_permission = isinstance(error, Refused) and error.status == 403
             if lacks_permission and not self._has_warned:
                 self._has_warned = True

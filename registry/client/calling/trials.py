@@ -48,10 +48,10 @@ NO_PERMIT_PAUSE_S = 2.0
 # The pause after a refused request for a permit: either the replica's version has no
 # permits, or the token lacks the permission to report.
 REFUSED_PAUSE_S = 60.0
-# A client is quiet if the gap between two calls exceeds QUIET_GAP_S. A quiet client
-# asks for permits only when the set of half-open instances has not changed for
-# QUIET_WAIT_GAPS times that gap. It then sends its request AHEAD_S seconds before the
-# expected time of its next call.
+# A client is quiet if the gap between two of its calls to a service exceeds
+# QUIET_GAP_S. A quiet client asks for permits for trial calls only after the set of
+# half-open instances has stayed the same for QUIET_WAIT_GAPS such gaps. It then sends
+# its request AHEAD_S seconds before the expected time of its next call.
 QUIET_GAP_S, QUIET_WAIT_GAPS, AHEAD_S = 3.0, 4, 1.5
 # A trial call must begin within this fraction of its permit's lifetime.
 USABLE_PART = 2 / 3
@@ -114,12 +114,14 @@ class Trials:
         self._asker = asker
         self._reporter = reporter
         self._clock = clock
-        # Reentrant: the garbage collector may end an abandoned call at any moment.
+        # The lock is reentrant, because the garbage collector may end an abandoned call
+        # at any moment.
         self._lock = threading.RLock()
         self._services: WeakKeyDictionary[View, _Service] = WeakKeyDictionary()
         self._wanted: dict[View, list[Instance]] = {}
-        # The permit requests that are planned for the next call of a client that calls
-        # rarely (see QUIET_GAP_S): when to ask, and for which instances.
+        # If a client calls a service rarely (see QUIET_GAP_S), it plans a permit
+        # request ahead of its next call. This maps the service's view to the planned
+        # time of that request, and to the instances to ask for.
         self._planned: dict[View, tuple[float, list[Instance]]] = {}
         self._ended: deque[_Ended] = deque(maxlen=MAX_UNREPORTED)
         self._wake = asyncio.Event()
@@ -198,8 +200,8 @@ class Trials:
         Normally the report identifies the call by its permit. But such a report cannot
         say "slow" or "hung", and the replica ignores it once the permit has expired. So
         slow calls, hung calls and calls that outlast their permit go into the regular
-        batched report, which names the instance by its address. Calls that the caller
-        cancelled or gave up also go into the batched report.
+        batched report, which names the instance by its address. So do calls that the
+        caller has cancelled or stopped waiting for.
         """
         ended = view, permit, outcome, took_s, first
         is_late = self._clock() + REQUEST_EACH_S >= permit.ends_s

@@ -40,7 +40,7 @@ _Request = AbstractAsyncContextManager[aiohttp.ClientResponse]
 class ServiceSession:
     """Sends each request to an instance of the service, and reports the outcome.
 
-    URLs with other schemes are passed to the session unchanged.
+    Requests to other URLs than ``registry://`` go to the aiohttp session unchanged.
     """
 
     def __init__(
@@ -55,7 +55,8 @@ class ServiceSession:
 
         - ``session``: an aiohttp session, which the caller must close. Default: a new
           session.
-        - ``base_url``: ``registry://billing``, for URLs that are only a path.
+        - ``base_url``: the prefix for URLs that are only a path, such as
+          ``registry://billing``.
         """
         refuse(registry, Registry, "use an AsyncRegistry")
         self._registry = registry
@@ -63,8 +64,8 @@ class ServiceSession:
         self._is_own = session is None
         if session is None:
             # aiohttp would add quotes to some cookie values. Turn that off, so that
-            # cookies are sent back exactly as received. This also applies to URLs that
-            # name no service.
+            # cookies are sent back exactly as received. The setting also affects
+            # requests to ordinary URLs, which name no service.
             jar = aiohttp.CookieJar(quote_cookie=False)
             connector = aiohttp.TCPConnector(resolver=SystemResolver())
             session = aiohttp.ClientSession(connector=connector, cookie_jar=jar)
@@ -290,8 +291,9 @@ def _is_retried(error: Exception, hop: Hop, attempts: Attempts) -> bool:
     is_closed = is_reset or isinstance(error, aiohttp.ServerDisconnectedError)
     if is_closed and hop.call.waits_for_caller:
         # The instance closed the connection while it waited for more of the upload.
-        # ``resume`` records whether the caller had made a long pause. If so, the
-        # failure is the caller's fault; if not, it counts against the instance.
+        # ``resume`` records whether the caller had made a long pause. After a long
+        # pause, the failure is the caller's fault. Otherwise it counts against the
+        # instance.
         hop.call.resume()
     return attempts.failed(outcome_of(error))
 

@@ -88,7 +88,7 @@ class Hop:
         if status and self.is_here(url):
             return status
         # The instance sent a redirect, and the request then failed or ended at another
-        # host. Count the redirect as the instance's status.
+        # host. Record the redirect status as the instance's response.
         return HTTPStatus.FOUND
 
     def is_here(self, url: URL) -> bool:

@@ -21,8 +21,8 @@ class ServiceCookies:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        # Maps each cookie (``name=value``) to a dict. That dict maps each service that
-        # has set the cookie to whether it set the cookie as Secure.
+        # Maps each cookie (``name=value``) to a dict with the services that have set
+        # this cookie. A service's value is True if it marked the cookie as Secure.
         self._owners = BoundedMap[str, dict[str, bool]](MAX_COOKIES)
 
     def sent(self, service: str, header: str, *, is_https: bool) -> str:

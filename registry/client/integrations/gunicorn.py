@@ -2,10 +2,10 @@
 
     when_ready = registered("billing", health_endpoint="/health")
 
-Workers are replaced at any time, so no worker can keep the registration. The master
-forks at any time, so it should have no thread: a worker would inherit the locks that
-the thread holds. So the master leaves the registration to a helper process,
-``registry.client.presence.helper``.
+A worker may be replaced at any time, so no worker can keep the registration. The master
+may fork at any time, so it should run no extra thread: a worker would inherit the locks
+that this thread holds. The master therefore leaves the registration to a helper
+process, ``registry.client.presence.helper``.
 
 This module must not import ssl or asyncio, as gevent's workers patch them later.
 """
@@ -124,10 +124,9 @@ class _Helper:
                 self._start()
             except OSError as error:
                 self._server.log.error("The registry's helper cannot start: %s", error)
-        # On SIGUSR2, gunicorn starts a second master for an upgrade. Suppose that the
-        # new master has exited again, and that both masters used the same service id.
-        # Then the registry still has the new master's options under that id. So
-        # register again.
+        # On SIGUSR2, gunicorn starts a second master for an upgrade. If that new master
+        # has exited again, and both masters used the same service id, the registry
+        # still has the new master's options under that id. So register again.
         is_rolled_back = self._had_successor and not self._server.reexec_pid
         self._had_successor = bool(self._server.reexec_pid)
         if self._sent is None and self._service_id:
@@ -222,10 +221,10 @@ class _Helper:
 
 @cache
 def _locks_fd(server: Any) -> int:
-    """Return the descriptor of the file on which helper processes lock service ids.
+    """Return the descriptor of the lock file that the helper processes share.
 
-    A new master that gunicorn starts on SIGUSR2 inherits the file, so that the helpers
-    of both masters can see each other's locks.
+    They use it to lock service ids. A new master that gunicorn starts on SIGUSR2
+    inherits the file, so that the helpers of both masters can see each other's locks.
     """
     if not (server.master_pid and _LOCKS_FD in os.environ):
         with TemporaryFile(dir=server.cfg.worker_tmp_dir) as file:

@@ -269,7 +269,7 @@ def _addressed(
 
 
 def _watch_pool(request: httpx.Request, call: Call, note: Callable[..., Any]) -> None:
-    """Keep the wait for a pooled connection from making ``call`` overdue.
+    """Don't count the wait for a pooled connection towards ``call`` being overdue.
 
     If the pool timeout is long, httpx's trace hook sets ``call.sent_s`` once the
     request has a connection.
@@ -304,7 +304,10 @@ def _answered(
     attempts: Attempts,
     cookies: ServiceCookies,
 ) -> None:
-    """Prepare to read the body, and map redirects and cookies to the service."""
+    """Prepare to read the body, and rewrite redirects and cookies.
+
+    They then refer to the service instead of the instance.
+    """
     attempts.expect_body(response.headers)
     # The policy's timeout covers only the headers, so restore the caller's read
     # timeout. httpcore reads this value again for the body.

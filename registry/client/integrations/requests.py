@@ -53,7 +53,7 @@ from registry.client.picking.outcomes import (
     outcome_of,
 )
 
-# A body of this size fits into a socket's buffer, so sending it does not wait.
+# A body of up to this size fits into a socket's buffer, so sending it does not block.
 SMALL_BODY_BYTES = 16_384
 
 _PORTS = {"http": 80, "https": 443}
@@ -103,8 +103,8 @@ class RegistryAdapter(BaseAdapter):
         super().__init__()
         self._registry = registry
         self._options = checked(options)
-        # By default, requests keeps connections to only 10 hosts. With round robin over
-        # 11 instances, no connection would be reused.
+        # By default, the requests library keeps connections to only 10 hosts. With
+        # round robin over 11 instances, no connection would be reused.
         self._adapter = adapter or HTTPAdapter(pool_connections=100)
         self._cookies = ServiceCookies()
         self._pid = os.getpid()
@@ -120,8 +120,8 @@ class RegistryAdapter(BaseAdapter):
     ) -> Response:
         """Send the request to an instance of the service. Raises NoInstance.
 
-        ``proxies`` is ignored, because the session has already merged the environment's
-        proxies into it, and instances must be called directly.
+        ``proxies`` is ignored: instances must be called directly, and the session has
+        already merged the environment's proxies into this argument.
         """
         if self._pid != os.getpid():
             self.close()  # This closes only the child process's copies of the sockets.
@@ -137,7 +137,7 @@ class RegistryAdapter(BaseAdapter):
         calls, view = self._registry.found(name, lookup_limit_s(connect_s, read_s))
         body = b"" if request.body is None else request.body
         has_stream = not isinstance(body, str | bytes)
-        # urllib3 applies the connect timeout also to sending the body.
+        # urllib3 uses the connect timeout for sending the body, too.
         is_upload = has_stream or len(body) > SMALL_BODY_BYTES
         with Attempts(
             calls,
@@ -177,9 +177,9 @@ class RegistryAdapter(BaseAdapter):
                     if attempts.failed(_outcome_of(error)):
                         continue
                     is_late = call.timeout_s and call.outcome == TIMEOUT
-                    # requests does not raise Timeout if the timeout occurs while it
-                    # sends the request. If the policy sets a timeout, convert the error
-                    # to ReadTimeout.
+                    # The requests library does not raise Timeout if the timeout occurs
+                    # while it is sending. If the policy sets a timeout, convert the
+                    # error to ReadTimeout.
                     if is_late and not isinstance(error, requests.Timeout):
                         raise requests.ReadTimeout(error, request=request) from error
                     raise
@@ -209,8 +209,8 @@ class RegistryAdapter(BaseAdapter):
         there, instance = request.copy(), call.instance
         there.url = f"{instance.scheme}://{instance.netloc}{request.path_url}"
         there.headers.setdefault("Host", host_header(instance.netloc))
-        # After a redirect, requests adds the proxy password from the variable
-        # ALL_PROXY. The instance must not get that password.
+        # After a redirect, the requests library adds the proxy password from the
+        # environment variable ALL_PROXY. The instance must not get that password.
         there.headers.pop("Proxy-Authorization", None)
         given: Any = there.headers.pop("Cookie", "")
         if given:
@@ -250,7 +250,7 @@ class _Upload:
 
 
 class _File(_Upload):
-    """An upload that stays a file, because urllib3 rewinds files for its retries."""
+    """An upload that acts as a file, so that urllib3 can rewind it for a retry."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._body, name)
@@ -268,7 +268,8 @@ def _encoded(body: Any) -> Any:
 
 def _limit_reads(raw: Any, read_s: float | None) -> None:
     """Set the caller's read timeout for the body, in place of the policy's timeout."""
-    # After `Connection: close`, only the response still has the socket.
+    # After `Connection: close`, the connection has given up its socket, and only the
+    # response still refers to it.
     with suppress(AttributeError, OSError):
         (raw.connection.sock or raw._fp.fp.raw._sock).settimeout(read_s)
 
@@ -287,9 +288,9 @@ def _seconds(timeout: Any) -> list[float | None]:
 def _outcome_of(error: OSError) -> str:
     """Return the outcome of a try that got no response.
 
-    requests raises the same errors whether it fails in the TLS handshake or after
-    sending the request. Only the traceback tells whether the instance may have handled
-    the request.
+    The requests library raises the same errors whether it fails in the TLS handshake or
+    after sending the request. Only the traceback tells whether the instance may have
+    handled the request.
     """
     if not isinstance(error, requests.RequestException):
         # The error is the caller's own, such as a missing file in ``verify``.
@@ -343,8 +344,8 @@ def _origin(url: str) -> tuple[object, ...]:
 def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
     """End the call when the body has been read, has failed, or is closed.
 
-    In each case urllib3 calls ``release_conn``, so that method is wrapped. If reading
-    the body fails, urllib3 calls it while it raises the error.
+    In each case urllib3 calls ``release_conn``, so we wrap this method. If reading the
+    body fails, urllib3 calls the method while the error is being raised.
     """
     # Use a weak reference. If the caller drops the response, the response is then freed
     # at once, and that ends the call.
@@ -401,9 +402,9 @@ def _prepare_url(self: PreparedRequest, url: Any, params: Any) -> None:
         return
     _prepare_http_url(self, f"http://service{found[3]}", params)
     rest = (self.url or "").removeprefix("http://service")
-    # Quote the service name in the way that requests quotes it in a redirect. Otherwise
-    # requests would mistake a redirect within the service for a redirect to another
-    # host.
+    # Quote the service name in the way that the requests library quotes it in a
+    # redirect. Otherwise that library would mistake a redirect within the service for a
+    # redirect to another host.
     self.url = f"{SCHEME}://{found[1] or ''}{requote_uri(found[2])}{rest}"
 
 

@@ -27,7 +27,8 @@ def refuse(registry: object, wrong: type, advice: str) -> None:
 def host_header(netloc: str) -> str:
     """Return the ``Host`` header for an address.
 
-    The zone of an IPv6 address is removed, as it has a meaning only on this machine.
+    The interface suffix of an IPv6 address (``%eth0``) is removed, because it has a
+    meaning only on this machine.
 
     >>> host_header("[fe80::7%eth0]:9000")
     '[fe80::7]:9000'

@@ -35,9 +35,10 @@ from registry.client.locking.locks import Locks, Run
 from registry.client.signals import DEPARTURES
 from registry.client.unentered import Reminder
 
-# If a lock is lost, its block is cancelled, but the block may keep running. It is then
-# cancelled a second time. That happens after this fraction of the TTL, or shortly
-# before the registry can give the lock to another client, whichever is later.
+# If a lock is lost, its ``async with`` block is cancelled. The block may keep running
+# anyway, and is then cancelled a second time. The second cancellation comes after this
+# fraction of the TTL, or shortly before the registry can give the lock to another
+# client, whichever is later.
 AGAIN_SHARE = 1 / 5
 _SIGNAL_LOOK_S = 0.05
 
@@ -157,8 +158,8 @@ class LockBlock:
             # After a SIGTERM, delay this error until the library has passed the signal
             # on to the program, so that the program exits without a traceback. Only the
             # outermost lock block may wait here. An inner block would deadlock: the
-            # signal is held back until the outer blocks have ended, and this error is
-            # what ends them.
+            # library holds the signal back until the outer blocks have ended, and they
+            # end only when this error reaches them.
             while _nesting.depth == 1 and DEPARTURES.holds_signal:
                 time.sleep(_SIGNAL_LOOK_S)
             raise

@@ -76,8 +76,8 @@ class Group:
     def end(self, why: str) -> list[asyncio.Future[None]]:
         """Stop all contenders of the group, and admit no more.
 
-        Return a future for each contender, which is done when its lock is released, or
-        after STOP_S at the latest.
+        Return one future per contender. The future is done when that contender's lock
+        is released, or after STOP_S at the latest.
         """
         self.why_ended = self.why_ended or why
         return [one.stop(why) for one in tuple(self.members)]
@@ -141,8 +141,8 @@ class Contender:
         self._tasks: list[asyncio.Task[Any]] = []
         self._guard: asyncio.TimerHandle | None = None
         self._releasing: asyncio.Task[None] | None = None
-        # This future is done when the release has ended, or when the wait for the
-        # release has timed out.
+        # This future is done when the attempt to release the lock has ended, or when
+        # the wait for that attempt has timed out.
         self._over: asyncio.Future[None] | None = None
 
     async def acquire(self, wait_s: float | None = None) -> Lock:
@@ -320,8 +320,8 @@ class Contender:
         """Watch the lock, to notice at once if the registry takes it away.
 
         That happens if an operator breaks the lock, or if the holder's instance is
-        drained. A change only triggers a renewal. The renewal's response decides
-        whether the lock is lost.
+        drained. A change of the lock only triggers a renewal. The renewal's response
+        decides whether the lock is lost.
         """
         async with self._requests.watches_of_holders:
             while True:

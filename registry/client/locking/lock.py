@@ -18,8 +18,8 @@ from collections.abc import Callable
 from registry.client.errors import LockLost
 
 RENEW_SHARE, GIVE_UP_SHARE = 1 / 4, 2 / 3
-# When this fraction of the TTL has passed without a renewal, LockLost must already have
-# been raised, because the registry will soon give the lock to another client.
+# LockLost must be raised before this fraction of the TTL has passed without a renewal,
+# because the registry will soon give the lock to another client.
 LAST_SHARE = 9 / 10
 # How often a holder checks the clock to see whether its lock is still valid. One long
 # timer would not work, as timers stop while a machine is suspended.
@@ -74,12 +74,12 @@ class Lock:
 
     @property
     def age_s(self) -> float:
-        """The time since the last acknowledged request was sent."""
+        """The time since the client sent its last acknowledged request."""
         return self._clock() - self._sent_s
 
     @property
     def valid_for_s(self) -> float:
-        """How long the work may go on without another renewal; 0 after a loss."""
+        """How long the work may go on without a renewal; 0 once the lock is lost."""
         # This takes no mutex, so it is safe in a signal handler and after a fork.
         left_s = self.ttl_s * GIVE_UP_SHARE - self.age_s
         if self._pid != os.getpid():
@@ -146,7 +146,7 @@ class Lost(threading.Event):
         return not self._lock.is_held
 
     def wait(self, timeout: float | None = None) -> bool:
-        """Wait for the loss, at most ``timeout`` seconds; return ``is_set()``."""
+        """Wait up to ``timeout`` seconds for the lock's loss; return ``is_set()``."""
         until_s = math.inf if timeout is None else time.monotonic() + timeout
         while valid_s := self._lock.valid_for_s:
             if (left_s := until_s - time.monotonic()) <= 0:

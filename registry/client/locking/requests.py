@@ -29,7 +29,7 @@ from registry.support.backoff import jittered
 MAX_WATCHES = 64
 # The shortest and the longest wait of a blocking read of a lock. A client that waits
 # for a lock uses the lock's TTL as the wait, within these bounds. If a replica hangs,
-# the read times out only 3 s after that wait would have ended. The client may then get
+# the read does not time out until 3 s after the end of that wait. So the client may get
 # the lock about one TTL late. A hanging read does not affect a lock's holder, because
 # the holder's renewals also tell it when the lock is lost.
 MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
@@ -39,18 +39,19 @@ PAUSE_S = 0.5
 # A replica gets HEDGE_SHARE of the TTL to respond, but at least MIN_HEDGE_S and at most
 # MAX_HEDGE_S. After that time, the request is also sent to the next replica.
 HEDGE_SHARE, MIN_HEDGE_S, MAX_HEDGE_S = 1 / 16, 0.2, 1.0
-# During an outage, a release is retried in the background even after the lock's TTL.
-# One client keeps at most MAX_LATE such releases, sends requests for at most
-# MAX_LATE_ASKING of them at a time, and gives each up after LATE_S. A lock that is not
-# released expires by its TTL.
+# During an outage, the release of a lock is retried in the background even after the
+# lock's TTL has passed. One client keeps at most MAX_LATE such releases pending, sends
+# requests for at most MAX_LATE_ASKING of them at a time, and abandons each after
+# LATE_S. A lock that is not released expires by its TTL.
 MAX_LATE, MAX_LATE_ASKING, LATE_S = 1_000, 4, 86_400.0
-# The HTTP statuses that end the background retries of a release (see ``release_late``).
-# They show that the registry is up again, so the lock will expire by its TTL.
+# These HTTP statuses end the background retries of a lock's release (see
+# ``release_late``). They show that the registry is up again, so the lock will expire by
+# its TTL.
 _DENIED = (401, 403, 405)
 
 
 class Shown(msgspec.Struct):
-    """The fields that the client uses from the registry's description of a lock."""
+    """The registry's description of a lock, reduced to what the client uses."""
 
     state: str
     fence: int = 0
@@ -178,8 +179,9 @@ class LockRequests:
             if is_wanted(decoded(answer, Shown)):
                 return bool(index)
             if answer.index in (0, index):
-                # If the index has not moved, the response may have come at once, for
-                # example from a proxy. Pause, to avoid a busy loop.
+                # If the lock's index is unchanged, the read may have returned without
+                # blocking, for example because a proxy answered it. Pause, to avoid a
+                # busy loop.
                 await pause(0.01 if index else PAUSE_S)
             index = answer.index
 

@@ -55,15 +55,15 @@ LATE_S, MAX_LATE = 0.5, 64
 # A call that may be a long poll or an idle stream is checked for hanging only after it
 # has waited this long. The check compares it with the calls to other instances.
 HANGS_S = 30.0
-# An instance's first ejection lasts for the policy's ``open_ms``. The time then
-# doubles, up to this limit.
+# An instance's first ejection lasts for the policy's ``open_ms``. That duration doubles
+# with each trial call, up to this limit.
 MAX_WAIT_S = 30.0
-# An ejection lasts at least this many times as long as the failed or slow call took (up
-# to the policy's ``open_max_ms``). Otherwise a caller with a long timeout would spend
-# most of its time waiting for trial calls.
+# An ejection lasts at least REST_RATIO times the duration of the failed or slow call
+# (up to the policy's ``open_max_ms``). Otherwise a caller with a long timeout would
+# spend most of its time waiting for trial calls.
 REST_RATIO = 2
-# After a suspect instance was compared with its peers, the comparison is not repeated
-# for this long.
+# After a suspect instance was compared with the other instances, the comparison is not
+# repeated for this long.
 CLEARED_S = 0.05
 _EXEMPT = frozenset((*CUT_OFF, BreakerState.DISABLED))
 
@@ -97,8 +97,8 @@ class _Ejection:
     # waiting for their responses.
     is_proven: bool
     # When the first trial call began. Every call that began since then counts as a
-    # trial call. That includes a streaming call that is still running while the
-    # instance is ejected again, even several times.
+    # trial call. A long streaming call remains a trial call even if its instance is
+    # ejected again, once or several times, while the call runs.
     trial_s: float = math.inf
 
 
@@ -125,7 +125,7 @@ class Avoidance:
         self.changes_s = math.inf
 
     def update(self, entries: Mapping[str, Entry], settings: BreakerSettings) -> None:
-        """Apply a change of the service. ``entries`` has all instances, by address."""
+        """Apply a change to the service. ``entries`` has all instances, by address."""
         records = self._records if settings == self._settings else {}
         self._entries, self._settings, self._limit = entries, settings, 0
         if settings.mode in (None, BreakerMode.ENFORCE):
@@ -212,10 +212,10 @@ class Avoidance:
         return waited_s >= HANGS_S and self._hangs(key, call, waited_s, now_s)
 
     def _hangs(self, key: str, call: CallState, waited_s: float, now_s: float) -> bool:
-        """True if a call that may be a long poll or an idle stream is hanging.
+        """Decide whether a possible long poll or idle stream is in fact hanging.
 
-        Such a call hangs only if other instances have responded meanwhile, and its own
-        instance has not.
+        Such a call counts as hanging only if other instances have responded while it
+        waited, and its own instance has not.
         """
         if not self._others_respond(key, call, now_s - waited_s):
             return False
@@ -224,10 +224,10 @@ class Avoidance:
     def _others_respond(self, key: str, call: CallState, since_s: float) -> bool:
         if (record := self._records.get(key)) is None:
             return self._passed_s >= since_s
-        # Suppose the caller makes one call at a time. While it waits for this call,
-        # none of its calls to other instances can succeed. So look further back: if the
-        # caller gave up on its previous call to this instance, count all successes
-        # since that previous call ended.
+        # Suppose the caller makes one call at a time. It then cannot call other
+        # instances while it waits for this call. So look further back: if the caller
+        # gave up on its previous call to this instance, count all successes since that
+        # previous call ended.
         since_s = min(since_s, record.given_up_s)
         return call in record.waiting and self._passed_s >= since_s
 
@@ -271,8 +271,9 @@ class Avoidance:
                 return
             if compares(self._settings):
                 # Blame a timeout on an overload, not on a fault of the instance, if two
-                # things hold: the instance has completed another call meanwhile, and
-                # successful calls take nearly as long as the timeout.
+                # things hold. First, the instance has completed another call while this
+                # call waited. Second, successful calls take nearly as long as the
+                # timeout.
                 is_busy = is_timeout and has_responded and not call.has_hung
                 call.is_excused = is_busy or record.keys.excuses(call.key, now_s)
             if not call.is_excused:
@@ -322,8 +323,8 @@ class Avoidance:
             return
         rule, late = (self._settings, record.window, now_s), record.late(now_s)
         if not reason_to_eject(*rule, overdue=len(late)):
-            # The instance is not failing enough, so skip the costly comparison with
-            # peers.
+            # The instance does not fail often enough to be ejected, so skip the costly
+            # comparison with the other instances.
             return
         peers, record.compared_s = self._peers(record, now_s), now_s
         if not (peers and reason_to_eject(*rule, lambda: peers, overdue=len(late))):

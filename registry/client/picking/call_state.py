@@ -3,9 +3,9 @@
 Only the time in which a call waits for its instance counts against that instance. In
 the diagram, each arrow is a method that stops or restarts the clock for that time:
 
-    connect, write --pause--> the caller makes more of the upload --resume--> write
-    wait for the headers --answered--> the caller works
-    --read_began--> wait for more of the body --read_ended--> the caller works
+    connect, write --pause--> the caller produces more upload data --resume--> write
+    wait for the headers --answered--> the caller processes the response
+    --read_began--> wait for more of the body --read_ended--> the caller processes it
 """
 
 import time
@@ -37,12 +37,12 @@ class CallState:
     failure = ""
     # The span of the try, if a trace is being recorded; see ``spans``.
     span: Any = None
-    # True for a trial call. Its instance is ejected by the circuit breaker, and
-    # therefore not listed.
+    # True for a trial call, which goes to an instance that the circuit breaker has
+    # ejected. Such an instance is not listed.
     is_trial = False
-    # When the request got a connection from the caller's own connection pool. It is set
-    # only for a request that may have to wait for the pool. During that wait, the value
-    # may be infinity.
+    # The time at which the request got a connection from the caller's own connection
+    # pool. This field is set only for a request that may have to wait for the pool.
+    # During that wait, the value may be infinity.
     sent_s = 0.0
     answered_s = 0.0
     # True once the call has been reported as overdue.
@@ -62,7 +62,8 @@ class CallState:
     request_hash = 0
     # When the current wait for more of the body began; 0 if the caller is not waiting.
     reading_s = 0.0
-    # The time from the headers to the latest chunk, and whether the body is complete.
+    # The time between receiving the headers and the latest chunk of the body, and
+    # whether the body is complete.
     flowed_s, is_complete = 0.0, False
     # How long the caller had waited for a stalled body when it gave up.
     stalled_s = 0.0
@@ -97,7 +98,7 @@ class CallState:
     def resume(self) -> None:
         """Record that the upload has made progress, and restart the latency clock.
 
-        Otherwise a long upload would make the instance look slow.
+        Without the restart, a long upload would make the instance look slow.
         """
         now_s = time.monotonic()
         if self.waits_for_caller:
@@ -133,7 +134,8 @@ class CallState:
     def waited_s(self, now_s: float) -> float:
         """Return how long the call has now been waiting for its instance.
 
-        Only a wait for the headers, or for more of a body that must end, counts.
+        Two kinds of waiting count: for the headers, and for more of a body that is
+        expected to end (unlike a stream).
         """
         if self.waits_for_caller:
             return 0.0

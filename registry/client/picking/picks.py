@@ -53,8 +53,8 @@ class Unreachable:
     its entry in the list changes, for example by a new registration.
 
     An instance that is used again only because ``AVOIDED_S`` has passed is *doubtful*.
-    After a failed connection, a call retries at doubtful instances last. Otherwise
-    several dead instances could use up all its tries.
+    When a call is retried after a failed connection, doubtful instances are picked
+    last. Otherwise several dead instances could use up all its tries.
     """
 
     def __init__(self) -> None:
@@ -80,9 +80,9 @@ class Unreachable:
             self._present = None
 
     def forget_gone(self, listed: Collection[str]) -> None:
-        """Remove the addresses that are not in ``listed`` from ``doubtful``.
+        """Remove from ``doubtful`` all addresses that are not in ``listed``.
 
-        They get no more calls, so nothing else would ever remove them.
+        Those addresses get no more calls, so nothing else would ever remove them.
         """
         self.doubtful = {a: one for a, one in self.doubtful.items() if a in listed}
 

@@ -10,7 +10,7 @@ RESERVE, MAX_SAVED = 10, 100
 class RetryBudget:
     """A thread-safe token bucket for retries, as in gRPC's retry throttling.
 
-    Each request adds to the bucket.
+    Each request adds a fraction of a retry to the bucket.
     """
 
     def __init__(self) -> None:

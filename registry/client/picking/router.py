@@ -3,14 +3,14 @@
     call --destinations--> groups --Chooser--> pool --balancer--> instance
         '-------------------- _Lane ------------------'
 
-The policy's routes give a call its destination groups, the chooser turns a group into a
-pool of candidates, and the balancer picks one of them. A *lane* caches the pool for one
-part (share) of a traffic split. The lane leaves out the unreachable instances, and the
-*sick* instances, which the client's own breakers have ejected. A lane is valid until
-the service or the set of left-out instances changes, so most picks do not need the
-chooser. The calls that a sick instance would have got go to other instances of the same
-group and zone. Otherwise one caller's breakers could send all its calls to a canary, or
-send the calls that are meant for the service's leader to a follower.
+The policy's routes determine the groups of instances that may take a call, the chooser
+turns a group into a pool of candidates, and the balancer picks one of them. A *lane*
+caches the pool for one part (share) of a traffic split. The lane leaves out the
+unreachable instances, and the *sick* instances, which the client's own breakers have
+ejected. A lane is valid until the service or the set of left-out instances changes, so
+most picks do not need the chooser. A sick instance's calls go to other instances of the
+same group and zone. If they could leave the group, the client's breakers could send all
+calls to a canary, or send calls that are meant for the service's leader to a follower.
 """
 
 import math
@@ -138,11 +138,12 @@ class Router:
             ServicePools(name, since_s=self._since_s, random=random, load=self._load)
             for _ in range(2)
         )
-        # The cached lanes, by split, share, balancing policy, zone and tags.
+        # The cached pools (lanes). They are indexed by traffic split, part (share) of
+        # that split, balancing policy, zone and tags.
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
-        # The same lanes as in ``_lanes``, but indexed by (group of instances, balancing
-        # policy). A balancer must always get the same pool object, so all picks from
-        # one group share one lane.
+        # The same lanes (cached pools) as in ``_lanes``, but indexed by (group of
+        # instances, balancing policy). A balancer must always get the same pool object,
+        # so all picks from one group share one lane.
         self._group_lanes: dict[tuple[Group, str], _Lane] = {}
         self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
@@ -276,9 +277,9 @@ class Router:
         owner = None
         group = first.first_group(share) if policy in NEED_KEYS else None
         # Find the instance to which the routing key hashes now. Skip this if the call's
-        # part (share) of the traffic split has no instance, so that another group takes
-        # its calls. In that case the routing key returns to its own part as soon as any
-        # instance of that part recovers.
+        # side of the traffic split (``share``) has no instance, and another group takes
+        # that side's calls. In that case the routing key returns to its own side as
+        # soon as any instance on that side recovers.
         if group and group.share == share:
             owner = self.pick_from(
                 first,
@@ -292,7 +293,7 @@ class Router:
         is_zoned = bool(call.zone) and first.policy.balancing.zone is not ZoneUse.IGNORE
         # Restrict the trial call to the caller's zone only if that zone has an
         # instance. Otherwise ordinary calls go to other zones or to a failover service,
-        # so a trial call may, too.
+        # so the trial call may go there, too.
         nearest = ((g.near or g.instances)[0].registration for g in first.groups(0))
         is_zoned &= any(one.zone == call.zone and not one.datacenter for one in nearest)
 
@@ -344,8 +345,8 @@ class Router:
             self._unreachable.discard(instance)
         self._pools.released(key)
         self._retry_pools.released(key)
-        # Also tell the balancers of the cached lanes that the call has ended. In a
-        # large service, a lane may still use a balancer that ``ServicePools`` has
+        # Also tell the balancers of the cached pools (lanes) that the call has ended.
+        # In a large service, a lane may still use a balancer that ``ServicePools`` has
         # dropped.
         for lane in self._group_lanes.values():
             for side in (lane.near, lane.far):
@@ -391,8 +392,8 @@ class Router:
     ) -> frozenset[str]:
         """Return the instances in the pool that this client has ejected.
 
-        The result has at most half of the pool's instances, not counting those in
-        ``left_out``.
+        The result is limited to half of the pool's instances. Instances in ``left_out``
+        are not counted.
         """
         found = [
             key
@@ -445,7 +446,7 @@ class Router:
                 self._drop_lanes()
 
     def _keys_of(self, instances: list[Instance]) -> frozenset[str]:
-        """Return ``host:port`` of each instance that is still listed unchanged."""
+        """Return ``host:port`` of each instance that is still listed and unchanged."""
         return frozenset(
             key_of(one)
             for one in instances
@@ -483,9 +484,10 @@ class Router:
     def _sides(
         self, pool: PickPool, policy: str, left_out: frozenset[str]
     ) -> Iterator[_Side]:
-        """Yield a balancer and its candidates for the caller's zone, then other zones.
+        """Yield a balancer and its candidates for each side of the pool.
 
-        A part of the pool is skipped if all its instances are left out or ejected.
+        The caller's zone comes first, then the other zones. A side is skipped if all
+        its instances are left out or ejected.
         """
         for side in filter(None, (pool.near or pool, pool.far)):
             balancer, candidates = self._pools.balancer(side, policy)

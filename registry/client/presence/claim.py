@@ -35,8 +35,8 @@ class Details(TypedDict, total=False):
     # Registrations of a service at one host and port normally form one instance. If
     # True, this registration is an instance of its own, with its own status and checks.
     separate: bool
-    # If False, this registration does not replace the registrations of other services
-    # at the same address, and they do not replace it.
+    # If False, this registration and those of other services at the same address do not
+    # replace each other.
     exclusive: bool
 
 

@@ -1,4 +1,4 @@
-"""Distinguishes a crash from an orderly shutdown, by the exception that caused it."""
+"""Tells a crash from an orderly shutdown by the exception that ends the program."""
 
 import sys
 import threading

@@ -7,8 +7,8 @@ The child process, the *deputy*, is a fork. So it has the client's token and TLS
 context, and needs no path to a Python interpreter.
 
 uWSGI's master runs no Python code when it exits or reloads. So the deputy also
-deregisters when all processes that could send it commands have exited. It cannot tell
-whether they crashed. See also the module ``uwsgi``.
+deregisters when all processes that could send it commands have exited. The deputy
+cannot tell whether those processes crashed. See also the module ``uwsgi``.
 """
 
 import atexit
@@ -112,7 +112,8 @@ class Deputy:
             return RegistrationStatus.LEFT
         at_s, text, _ = _STATE.unpack(self._state[:])
         if text != b"left" and time.monotonic() > at_s + LEAVE_S + EXTRA_S:
-            # The shared state is no longer updated, so the child process was killed.
+            # The child process has stopped updating the shared state, so it must have
+            # been killed.
             return RegistrationStatus.UNREACHABLE
         return RegistrationStatus(text.decode())
 

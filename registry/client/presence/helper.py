@@ -45,7 +45,8 @@ def main(parent_pid: int, locks_fd: int = 0) -> None:
     """Carry out the commands of the parent process, gunicorn's master, until it ends.
 
     A master that still runs an older release of this library passes no ``locks_fd``.
-    Its helper then does not share the locks on service ids with other helpers.
+    This helper process then does not share its locks on service ids with other helper
+    processes.
     """
     asyncio.run(_follow(parent_pid, locks_fd))
 
@@ -76,8 +77,8 @@ async def _follow(parent_pid: int, locks_fd: int) -> None:
         for keeper in registry.registrations:
             keeper.is_replaced |= not _release(locks_fd, keeper.service_id)
         registry.registrations.crashed(order["crash"])
-    # The parent keeps serving until this process ends, so wait for ``drain_s``. The
-    # wait ends early if the parent is killed.
+    # The parent process keeps serving until this helper ends, so wait for ``drain_s``.
+    # The wait ends early if the parent is killed.
     with suppress(TimeoutError):
         async with asyncio.timeout(order["drain_s"] if sent.is_set() else 0.0):
             await _next_order(reader, parent_pid)
@@ -107,9 +108,9 @@ async def _register(
     urls: object,
     **options: Any,
 ) -> None:
-    """Wait until a worker accepts connections, and register.
+    """Wait until a gunicorn worker accepts connections, and then register.
 
-    Then end the previous registration, if there is one.
+    After that, end the previous registration, if there is one.
     """
     while not await _is_accepting(bind):
         await asyncio.sleep(LOOK_EVERY_S)
@@ -144,7 +145,7 @@ def _lock(locks_fd: int, service_id: str, how: int) -> bool:
 
 
 def _release(locks_fd: int, service_id: str) -> bool:
-    """Release the id's lock; return True if no other helper holds it."""
+    """Release our lock on a service id; return True if no other helper holds one."""
     steps = (fcntl.LOCK_UN, fcntl.LOCK_EX | fcntl.LOCK_NB, fcntl.LOCK_UN)
     return all(_lock(locks_fd, service_id, how) for how in steps)
 
@@ -154,7 +155,7 @@ async def _is_accepting(bind: str | list[Any]) -> bool:
 
     The kernel completes a connection even while the workers are still loading the
     application. So this function closes the sending half of its connection, and waits:
-    the other half is closed cleanly only if a worker is running.
+    only a running worker closes the other half cleanly.
     """
     try:
         async with asyncio.timeout(ACCEPT_WITHIN_S):

@@ -23,8 +23,8 @@ from registry.support.names.addresses import canonical_host, is_loopback, is_wil
 from registry.support.outbound.resolver import Remote, SystemResolver
 
 LOOKUP_S = 2.0
-# How often the client tries again to resolve the replicas' host names that have failed
-# to resolve. It does so only while the address that it chose for this machine is a
+# If a replica's host name has failed to resolve, the client tries again at this
+# interval. It does so only while the address that it chose for this machine is a
 # loopback or link-local one.
 LOOK_AGAIN_S = 60.0
 # After this many unanswered requests for the member list (``GET /cluster``), the client
@@ -70,7 +70,8 @@ class Network:
             with socket.socket(_family(host), socket.SOCK_DGRAM) as probe:
                 probe.bind((host, 0))
         except OSError as error:
-            # After other errors, such as too many open files, we cannot tell.
+            # Other errors, such as too many open files, do not show whether the address
+            # belongs to this machine.
             return error.errno not in (EADDRNOTAVAIL, EAFNOSUPPORT)
         return True
 
@@ -172,7 +173,7 @@ class _Cluster(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """A replica's address, either configured in the client or advertised."""
+    """A replica's address, from the client's settings or from the member list."""
 
     host: str
     port: int
@@ -309,7 +310,7 @@ class OwnHost:
         self._lookups = {p: one for p, one in self._lookups.items() if not one.done()}
 
     def _doubt(self) -> str:
-        """Return why other machines may not reach the address, or "" if all is well."""
+        """Return why other machines might not reach our host; "" if all is well."""
         remotes = {r[0] for found in self._places.values() for r in found}
         if is_loopback(self._host):
             away = [p.host for p, found in self._places.items() if self._is_away(found)]

@@ -54,10 +54,10 @@ from registry.support.names.addresses import canonical_host, host_port
 
 # Timeout for the deregistration. If the deregistration fails, the lease expires
 # instead. If the first registration is still in flight, up to half of this time is
-# spent waiting for it.
+# spent waiting for that registration.
 LEAVE_S = 3.0
 # If the instance is its service's elected leader, the deregistration waits up to this
-# many seconds for the leader's work to stop. The time counts towards LEAVE_S.
+# many seconds for the leader's work to stop. This wait is part of LEAVE_S.
 HAND_OVER_S = 1.0
 MIN_TRY_S = 0.5
 # During an outage, a heartbeat's timeout is PATIENT_SHARE of the heartbeat interval,
@@ -74,8 +74,8 @@ MAX_PAUSE_S = 1.0
 # The heartbeat interval of a permanent registration. There is no lease to renew, but
 # the client must notice if the cluster has lost its data, and must then register again.
 PERMANENT_S = 60.0
-# Once in this many heartbeats, the client checks whether another process has registered
-# under the same id. With the default TTL, that is once a minute.
+# Once every LOOK_EVERY heartbeats, the client checks whether another process has
+# registered under the same id. With the default TTL, that is once a minute.
 LOOK_EVERY = 12
 LOOK_S = 1.0
 
@@ -162,9 +162,9 @@ class Renewal:
     lengthens the interval, so an idle client sends at most one request per third of the
     TTL.
 
-    The first heartbeat is sent early, after FIRST_S. The registry needs it to detect
-    crash loops: without a heartbeat, a program that keeps being killed and restarted
-    looks like a client that just keeps registering.
+    The first heartbeat is sent early, after FIRST_S. The registry needs that heartbeat
+    to detect crash loops: without a heartbeat, a program that keeps being killed and
+    restarted looks like a client that just keeps registering.
     """
 
     def __init__(self, ttl_s: float, random: Callable[[], float]) -> None:
@@ -174,8 +174,8 @@ class Renewal:
         self._random = random
         longest_s = min(MAX_PAUSE_S, self.interval_s)
         self._backoff = Backoff(FIRST_PAUSE_S, longest_s, random)
-        # The upper limit for a heartbeat's timeout, and for the backoff, during an
-        # outage.
+        # The upper limit during an outage, both for a heartbeat's timeout and for the
+        # backoff.
         self.patience_s = max(PROBE_S, self.interval_s * PATIENT_SHARE)
 
     def acknowledged(self, sent_s: float) -> float:
@@ -200,14 +200,15 @@ class Renewal:
 
 
 class Keeper:
-    """Keeps one registration alive until it leaves.
+    """Keeps one registration alive until ``leave`` is called.
 
-    Invariant: only the tasks ``_first`` and then ``_keeper`` register and renew, and
-    ``leave`` ends them before it deregisters.
+    Invariant: only two tasks register and renew: ``_first``, and after it ``_keeper``.
+    ``leave`` ends both tasks before it deregisters.
     """
 
-    # Deregisters, and waits for ``drain_s``. ``keep_registered`` sets this function, as
-    # only the client knows whether to block or to return an awaitable.
+    # A function that deregisters, and then waits for ``drain_s``. It is set by
+    # ``keep_registered``, because only the client knows whether the function must block
+    # or return an awaitable.
     close: Callable[[], Any]
 
     def __init__(
@@ -235,7 +236,7 @@ class Keeper:
         self._own_host = own_host
         self.is_id_given = is_id_given
         self._rivals = Rivals(asker) if is_id_given else None
-        # The local addresses on which the service's port was last seen listening.
+        # The local addresses on which the service was listening at the last check.
         self._listening: set[str] = set()
         self.drain_s = drain_s
         self._drain = drain
@@ -260,7 +261,8 @@ class Keeper:
         self._keeper: asyncio.Task[None] | None = None
         self._leaving: asyncio.Task[None] | None = None
         self._crash = ""
-        # True if another Keeper has taken over the id, so leaving must not deregister.
+        # True if another Keeper has taken over the service id. ``leave`` must then not
+        # deregister that id.
         self.is_replaced = False
         # The exception that was already being handled when the registration began. It
         # does not count as a crash. If the event loop was started in an ``except``
@@ -509,7 +511,8 @@ class Keeper:
         left_s = max(MIN_TRY_S, sent_s + timeout_s - now_s())
         await self._asker.write("POST", "/register", self.claim, timeout_s=left_s)
         self._unsent.update(self._checks)
-        # Send the reported statuses again, as a new registration has none.
+        # Send the statuses that the program has reported again, because the registry
+        # has none for a new registration.
         if self._report or self._unsent:
             await self._renew(timeout_s)
         self._on_acknowledged(sent_s)
