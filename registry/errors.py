@@ -159,7 +159,10 @@ class AddressDenied(BadRequest):
 
 
 class NotOffered(BadRequest):
-    """The request writes to a feature of another protocol that we do not offer."""
+    """The request is a write that needs a feature of another protocol.
+
+    The registry does not offer that feature.
+    """
 
     code = "not_offered"
     title = "The registry lacks this feature"
@@ -733,7 +736,8 @@ class UpgradePending(NotReplicated):
 class MembersUnknown(NotReplicated):
     """A new cluster has not reached all of its members yet.
 
-    Until it has, it refuses the commands that need a newer schema.
+    Until it has reached them all, the cluster refuses the commands that need a newer
+    schema.
     """
 
     code = "members_unknown"

@@ -102,8 +102,8 @@ PROBE_HEADER = "X-Registry-Probe"
 # in a cluster whose upgrade is not finalized.
 FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
 # A value of PROBE_HEADER with this prefix carries the check's ``alias``. Unlike a new
-# field, a header needs no new schema: older replicas simply store the header, and probe
-# by the address.
+# field, a header needs no new schema: older replicas simply store the header, and use
+# the instance's address instead of the alias.
 WRITTEN_AS = "written as "
 
 
@@ -256,7 +256,7 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def protocol(self) -> str:
-        """The API that wrote the registration: ``consul``, ``eureka``, or empty."""
+        """The API that wrote the registration: ``consul``, ``eureka``, else empty."""
         prefixes = {key.partition(".")[0] for key, _ in self.annotations}
         return next((name for name in ("eureka", "consul") if name in prefixes), "")
 
@@ -339,7 +339,8 @@ class Registration(
     # True if this registration ended the registrations of other services at its
     # address.
     exclusive: bool = False
-    # The names that this registration is blocked from. Schema 12.
+    # The names that this registration may not use, because other services had them
+    # first. Schema 12.
     bars: tuple[Bar, ...] = ()
     # The Kubernetes pod that registered the instance; see
     # ``catalog.commands.Register``. Schema 15.

@@ -109,8 +109,8 @@ class CatalogCounts:
 class Discovery:
     """Serves reads from this replica's own catalog.
 
-    Call ``reach`` first. The reads after it do not wait, so everything that is read
-    before the next ``await`` comes from the same state.
+    Call ``reach`` first. The other methods do not wait, so everything that is read
+    between ``reach`` and the next ``await`` comes from the same state.
     """
 
     def __init__(self, *, consensus: Consensus, machine: CatalogMachine) -> None:
@@ -193,9 +193,9 @@ class Discovery:
         """Return a service's instances before the filter ``wanted`` is applied.
 
         The calling code applies the filter, and can do so in slices for a large
-        service. Only the filters HEALTHY and EVERY are already applied. Healthy but
-        ejected instances are left out, unless no other instance matches. The result
-        does not change later.
+        service. The exceptions are the filters HEALTHY and EVERY, which this method
+        applies itself. Healthy but ejected instances are left out, unless no other
+        instance matches. The result does not change later.
         """
         view = self._catalog.service(name)
         if view is None:
@@ -205,7 +205,7 @@ class Discovery:
     def every_candidate(self, name: str, wanted: InstanceFilter) -> Iterable[Instance]:
         """Like ``candidates``, but include all instances that share an address.
 
-        The caller must still apply the filter to them.
+        The calling code must still apply the filter ``wanted`` to the result.
         """
         view = self._catalog.service(name)
         representatives = self.candidates(name, wanted)
@@ -246,7 +246,7 @@ class Discovery:
         return self._catalog.shown(key)
 
     def crowd(self, key: Key) -> Sequence[Instance]:
-        """Return all instances at an address, or () unless it has several."""
+        """Return all instances at an address if there are several, and otherwise ()."""
         catalog = self._catalog
         return catalog.instances_at(key) if catalog.count_at(key) > 1 else ()
 
@@ -282,7 +282,7 @@ class Discovery:
     ) -> Sequence[str]:
         """Return the sorted names of our services and those of ``datacenters``.
 
-        The caller must not change the result.
+        The calling code must not change the result.
         """
         if part:
             return list(filter(part.has, self.names(datacenters)))

@@ -1,4 +1,4 @@
-"""Tracks what has changed since an index, and waits for changes, for all watches.
+"""Tells watchers what has changed since an index, and lets them wait for changes.
 
 Each replica remembers which instances changed most recently (`MAX_REMEMBERED`), but not
 how they changed. A watcher asks what has changed since the last index that it saw, and
@@ -47,7 +47,7 @@ class Watch(Listener):
     """Remembers the last changes, and wakes the watchers of their services.
 
     Invariant: all changes after ``floor`` are in ``_changes``, the oldest first, and
-    ``_newest`` has the last one of each service.
+    ``_newest`` has the index of each service's last change.
     """
 
     def __init__(
@@ -82,8 +82,9 @@ class Watch(Listener):
         self.changed([(name, "", 0)])
 
     def vacated_changed(self, name: ServiceName) -> None:
-        # Watchers learn about vacated addresses, which failovers must avoid (see
-        # ``Catalog.vacated``), from the service's policy event. So send that event.
+        # Send the service's policy event, because that event tells watchers about
+        # vacated addresses. A failover must avoid those addresses (see
+        # ``Catalog.vacated``).
         self.policy_changed(name)
 
     def changed(self, keys: list[Key]) -> None:

@@ -80,10 +80,11 @@ class CheckRenewals:
             self._put(checked)
 
     def failed(self, checked: RunningCheck) -> None:
-        """After a failed probe, renew the lease for an earlier passed probe.
+        """Record a failed probe, and make up for a renewal that was skipped.
 
-        This is needed only if that passed probe skipped its renewal. The renewal cannot
-        wait, because there may be no further passed probe before the lease ends.
+        An earlier probe may have passed without renewing the lease. That renewal can
+        wait no longer, because there may be no further passed probe before the lease
+        ends.
         """
         if checked.has_passed_since and not checked.judgement.is_expired:
             self._put(checked)
@@ -282,9 +283,9 @@ class StaleStatuses:
 
 def _is_by_check(slot: Slot) -> bool:
     if slot.status is Status.STARTING:
-        # A check may not be the reason for this status. That is harmless, because
-        # ``_take_back`` skips the instance if its own registration asked for the status
-        # `starting`.
+        # The status `starting` does not always come from a check. Returning True anyway
+        # is harmless, because ``_take_back`` skips the instance if its own registration
+        # asked for that status.
         return True
     is_found = kind_of(slot.cause) in FOUND_UNHEALTHY
     return is_found and slot.status is Status.UNHEALTHY

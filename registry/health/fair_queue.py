@@ -36,7 +36,8 @@ MAX_MOVED = 256
 # A probe timeout counts as long if it exceeds this value. The value is Consul's default
 # timeout.
 LONG_TIMEOUT_S = 10.0
-# ``_SMALL`` is the user for all small families, and ``_NEW`` the user for services that
+# ``_SMALL`` and ``_NEW`` name two groups of services ("users", see the top of this
+# file). ``_SMALL`` stands for all small families, and ``_NEW`` for the services that
 # the last census did not see. ``_LONG`` is the prefix for checks with long timeouts. No
 # service name can collide with these values.
 _SMALL, _NEW, _LONG = "?small", "?new", " "
@@ -68,8 +69,8 @@ class Places:
     def limit(self, limit: int) -> None:
         """Change the limit.
 
-        If the limit is lowered, places that are already taken beyond the new limit do
-        not count against the reserve.
+        If the limit is lowered, running probes may already hold more places (slots)
+        than the new limit allows. Those extra places do not count against the reserve.
         """
         if limit < self._limit:
             self._former_limit = self._present_limit()

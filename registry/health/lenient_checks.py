@@ -70,9 +70,8 @@ class LenientChecks:
         # heartbeats, which we do not track.
         if known is None or not known.has_passed or len(slot.ids) > 1:
             return False
-        # Wait for the configured number of failures. The number may not be reached yet,
-        # because with a short TTL the other replicas are asked for their opinion
-        # earlier.
+        # Wait for the configured number of failures. With a short TTL, the other
+        # replicas may be asked for their opinion before that number is reached.
         if checked.judgement.failures < checked.plan.failures:
             return False
         is_watched = self._clock.now_s() - known.since_s >= checked.plan.lease_s

@@ -228,7 +228,7 @@ class HealthMonitor(Listener):
         return (*late, CHECKS_INCONCLUSIVE) if self._leadership.unseen else late
 
     def partly_reachable(self, max_count: int) -> tuple[PartlyReachable, ...]:
-        """Return some instances that fail here, but that no majority finds dead."""
+        """Return some instances that fail on this replica, but not on a majority."""
         if self._leadership is None:
             return ()
         return tuple(islice(self._leadership.partly.values(), max_count))
@@ -303,7 +303,7 @@ class Leadership:
         return len(self.scheduler.places) + self.orders.repeating
 
     def postpones(self, lease: Lease) -> bool:
-        """True if a due lease must not end yet, as its checks may still renew it.
+        """True if a due lease must not end yet, because its checks may renew it.
 
         That is the case if a check has not run under this leader yet, or if a check has
         requested a renewal that is not in the log yet. Checks that have not run are
@@ -390,8 +390,8 @@ class Leadership:
                 async for checked in self._lane.paced(waiting):
                     self._renewals.waits(checked)
             finally:
-                # Empty the list, or a traceback would keep these checks in memory: see
-                # ``close``.
+                # Empty the list, or a traceback would keep these checks in memory (see
+                # the method ``close``).
                 waiting.clear()
 
     async def _enter_all(self) -> None:
@@ -578,7 +578,8 @@ class Leadership:
     def _is_settled(self, checked: RunningCheck, slot: Slot) -> bool:
         """True if the check is stable enough to be delegated to a worker.
 
-        Another identical pass would then need no more handling than ``passed_again``.
+        If such a check passes again with the same result, ``passed_again`` does all
+        that is needed.
         """
         judgement = checked.judgement
         if judgement.is_expired or judgement.status is not Status.HEALTHY:
@@ -701,7 +702,8 @@ class Leadership:
 
     def _may_ask(self, checked: RunningCheck) -> bool:
         if checked.judgement.status is Status.UNHEALTHY and not self.opinions.has_room:
-            # Keep the remaining capacity for second opinions about listed instances.
+            # Reserve the remaining capacity for second opinions on instances that are
+            # still listed.
             return False
         return not self._statuses.is_pending(checked)
 

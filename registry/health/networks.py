@@ -20,8 +20,8 @@ MAX_REMEMBERED = 4_096
 
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
 _MAPPED = ipaddress.IPv6Network("::ffff:0:0/96")
-# The leading bytes of addresses that may lead to another address, such as IPv4-mapped
-# or 6to4 addresses: see ``_reachable_addresses``.
+# The leading bytes of the addresses that can stand for another address. IPv4-mapped and
+# 6to4 addresses are examples: see ``_reachable_addresses``.
 _AMBIGUOUS = (b"\x00", b"\x20\x02")
 _LOOPBACK: dict[Address, Address] = {
     # A connection to the unspecified address reaches this machine.
@@ -69,7 +69,7 @@ class NetworkRules:
         return ""
 
     def _literal_refusal(self, host: str) -> str:
-        """Return why a literal address is refused; '' if allowed, or for a name."""
+        """Return why an IP address is refused; '' if allowed, or given a host name."""
         bare = host[1:-1] if host.startswith("[") and host.endswith("]") else host
         return self._refusal_of(raw) if (raw := packed(bare)) else ""
 

@@ -109,8 +109,8 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
         if status is Status.HEALTHY:
             state = CheckState.WARNING if result.is_warning else CheckState.PASSING
             # If the probe failed on this replica, the healthy status comes from other
-            # replicas whose probes passed. Our own failure is then not stored as the
-            # check's output.
+            # replicas whose probes passed. In that case, do not store this replica's
+            # failure as the check's output.
             return CheckFinding(check_id, state, output if result.passed else "")
         if result.passed:
             return None
@@ -124,8 +124,8 @@ def stored_status(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
         return CheckStatus(slot.status, slot.cause)
     stored = _stored(check_id, slot, failing)
     # The instance's cause includes the name of the failing check only if the instance
-    # has several checks. So if no other check fails, return the instance's cause, whose
-    # wording already fits.
+    # has several checks. If this check is the only one that fails, the instance's cause
+    # is already correctly worded for it, so return that cause.
     is_only = stored.status is slot.status and len(failing) == 1
     return CheckStatus(slot.status, slot.cause) if is_only else stored
 

@@ -15,13 +15,13 @@ Due checks wait in two queues, called lanes. One lane is for *ailing* checks: th
 are failing or new, and so may take their whole timeout. They get at most seven eighths
 of the probe limit. So thousands of hanging targets delay each other, but not the
 healthy targets. (Half of the limit would be too little: a leader that can reach no
-target has only ailing checks, and must probe them all before their leases end.) Apart
-from this limit, checks start in the order in which they fell due. If ailing checks
+target has only ailing checks, and must probe them all before their leases end.) As far
+as that share allows, checks start in the order in which they fell due. If ailing checks
 always went last, an overloaded leader would never confirm a failure. Each check is in
 only one bucket or lane, so all memory here is bounded by the number of checks.
 
-The overall limit and the limit for ailing checks each have a reserve on top. It is for
-the services that use little of the limit: see ``fair_queue``.
+The overall limit and the limit for ailing checks each have a reserve on top. The
+reserves are for the services that use little of the limit: see ``fair_queue``.
 """
 
 import asyncio
@@ -128,8 +128,8 @@ class Scheduler[Key: Hashable]:
     def enter(self, key: Key, due_s: float, *, is_ailing: bool) -> None:
         """Schedule a probe at ``due_s``, replacing the check's earlier schedule.
 
-        If a probe for this key is in flight, it is cancelled, as it belongs to a former
-        registration.
+        If a probe for this key is in flight, that probe is cancelled, because it
+        belongs to a former registration.
         """
         self.drop(key)
         tick = self._group_tick(due_s)

@@ -7,11 +7,12 @@
 command to the log. They probe the instance, and vote with Opinion commands. Both kinds
 of command are batched: they collect up to 64 items for 20 ms. The leader's own failed
 probe counts as one vote, unless that probe was inconclusive. The instance is unhealthy
-if more than half of all votes say so. A verdict is given as soon as the missing votes
-cannot change it. Replicas that do not answer in time have no vote. A leader that gets
-no answer at all decides nothing, unless it is the only member, because it may itself be
-partitioned. A dead instance is then removed only when its lease ends. For a permanent
-registration, the leader keeps asking until it gets an answer.
+if more than half of all votes say so. This decision (the "verdict") is made as soon as
+the missing votes cannot change it. Replicas that do not answer in time have no vote. A
+leader that gets no answer at all decides nothing, because it may itself be partitioned.
+(The exception is a leader that is the only member.) Without an answer, a dead instance
+is removed only when its lease ends. For a permanent registration, the leader keeps
+asking until it gets an answer.
 
 Each check of an instance gets its own question. Version 0.2.0 asks and answers for all
 checks of an instance together, and such an answer counts for each of those checks.
@@ -114,7 +115,7 @@ class Question:
 
 @dataclass(slots=True, eq=False)
 class Round:
-    """The checks of one Suspect command that have no verdict yet."""
+    """The checks of one Suspect command on which the vote is not decided yet."""
 
     others: frozenset[str]
     questions: list[Question]
@@ -122,12 +123,15 @@ class Round:
 
 
 class Asker(Protocol):
-    """The component that asks for second opinions, and gets the verdicts."""
+    """The component that asks for second opinions, and gets the results."""
 
     def decided(
         self, checked: RunningCheck, *, failed: tuple[str, ...], dead: bool
     ) -> None:
-        """Handle a verdict; ``failed`` names the replicas whose probes failed."""
+        """Handle the result of the vote.
+
+        ``failed`` names the replicas whose probes failed.
+        """
 
     def undecided(self, checked: RunningCheck) -> None:
         """Called if the question did not get into the log, or got no answer."""
@@ -205,7 +209,7 @@ class SecondOpinion:
             self._wake.set()
 
     def suspected(self, position: int, command: Suspect) -> None:
-        """Record the log position of our own Suspect, as the answers refer to it."""
+        """Record the log position of our Suspect command, to which answers refer."""
         asked = self._proposed.pop((command.at_ms, command.items), None)
         if asked is not None:
             self._rounds[position] = asked
@@ -213,8 +217,8 @@ class SecondOpinion:
     def opined(self, command: Opinion) -> None:
         """Count another replica's votes.
 
-        This runs while the log entry is applied, so the verdict is given later, in a
-        task.
+        This runs while the log entry is applied, so the questions are decided later, in
+        a task.
         """
         stated = command.max_open
         self._max_open_of[command.replica] = stated if isinstance(stated, int) else 0
@@ -286,7 +290,7 @@ class SecondOpinion:
                 if is_alone or question.is_answered:
                     self._decide(asked, question)
                 elif self._close(question):
-                    # No replica answered, so give no verdict. The leader itself may be
+                    # No replica answered, so decide nothing. The leader itself may be
                     # partitioned.
                     self._asker.undecided(question.checked)
         except RegistryError:
@@ -316,7 +320,7 @@ class SecondOpinion:
             del self._rounds[position]
 
     async def _count_votes(self, asked: Round, wait_s: float) -> None:
-        """Give each verdict once it is certain, until all are given or time is up."""
+        """Decide each question once its result is certain, within ``wait_s``."""
         try:
             async with asyncio.timeout(wait_s):
                 while True:

@@ -96,8 +96,8 @@ class SilentSyncs(Listener):
     def held(self) -> int | None:
         """The number of instances that stay listed only because many failed at once.
 
-        Instances are not counted if their service is allowed to be empty. None unless
-        such a mass failure is keeping instances listed.
+        The count leaves out instances whose service is allowed to be empty. The value
+        is None while no mass failure is keeping instances listed.
         """
         leadership = self._leadership
         return leadership.needed if leadership and leadership.is_holding else None
@@ -344,8 +344,8 @@ class _Leadership:
     def _is_at_risk(self, key: InstanceKey, sync: str) -> bool:
         """True if the sync is overdue, and the instance's last probe did not pass.
 
-        A sync is overdue after two report intervals. That is long enough: if a network
-        breaks, all its syncs fall silent within one interval.
+        A sync is overdue after two report intervals. Two intervals are enough, because
+        if a network breaks, all syncs in that network fall silent within one interval.
         """
         record = self._catalog.syncs.records.get(sync)
         if record is None or record.is_applied:

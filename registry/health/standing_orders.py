@@ -130,9 +130,9 @@ class StandingOrders:
         self._owner, self._scheduler = owner, scheduler
         self._workers, self._clock = workers, clock
         self._given: dict[int, _Given] = {}
-        # The numbers of the standing orders that the workers have dropped. Their checks
-        # wait to return to the scheduler, and ``_ended_s`` is when the oldest check
-        # began to wait.
+        # The numbers of the standing orders that the workers have dropped. The checks
+        # of those orders must return to the scheduler. ``_ended_s`` is when the first
+        # of these checks began to wait for that.
         self._ended: list[int] = []
         self._ended_s = inf
         self._has_ended = asyncio.Event()
@@ -173,7 +173,7 @@ class StandingOrders:
     def give(
         self, checked: RunningCheck, result: ProbeResult, due_s: float, period_s: float
     ) -> None:
-        """Move a check that has just passed to a worker. Requires ``has_room``."""
+        """Delegate a check to a worker after a passed probe. Requires ``has_room``."""
         target = checked.plan.target
         if self._workers is None or not target.may_be_repeated:
             return
@@ -199,7 +199,7 @@ class StandingOrders:
         self._given.pop(checked.order, None)
 
     def take_passes(self, passes: Sequence[Pass]) -> None:
-        """Process the passes in a worker's report."""
+        """Process the passed probes that a worker has reported."""
         find, passed_again = self._given.get, self._owner.passed_again
         try:
             for number, started_s, took_s in passes:

@@ -24,8 +24,8 @@ as flapping, because its client has asked for an exact interval and thresholds. 
 check is probed sooner only when a status change failed to commit.
 
 `failures` and `successes` are the check's thresholds. Once `failures` is reached, the
-normal interval applies again. Otherwise a leader that cannot reach an instance would
-probe it every second, although the other replicas can reach it.
+normal interval applies again. Otherwise an instance that only the leader cannot reach
+would be probed every second.
 
 If the lease would end before the next probe, the other replicas are asked before
 `failures` is reached, because their passed probes may be the only way to renew the
@@ -103,8 +103,8 @@ class Step(msgspec.Struct, frozen=True, gc=False):
     cause: str
     # The time from the start of this probe to the start of the next.
     delay_s: float
-    # True for a new registration's first success. The caller then randomizes the delay,
-    # to spread the probes in time.
+    # True for a new registration's first success. The calling code then randomizes the
+    # delay, to spread the probes in time.
     is_first: bool = False
 
 
@@ -176,7 +176,7 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
         return judgement
 
     def follow(self, status: Status, *, is_expired: bool, now_s: float) -> bool:
-        """Adopt the catalog's status. True if that is a change to unhealthy."""
+        """Adopt the catalog's status. Return True if it has just become unhealthy."""
         self.is_expired = is_expired
         if status is self.status:
             return False

@@ -52,12 +52,12 @@ class Source(msgspec.Struct, frozen=True, gc=False):
     version: Callable[[], Hashable]
     # Returns the current 200 response, or None if the handler must run.
     render: Callable[[], Reply | None]
-    # Returns this version's body for a given second of the wall clock, or None if the
-    # handler must run.
+    # Returns the body of the current ``version`` for a given second of the wall clock,
+    # or None if the handler must run.
     body_at: Callable[[int], bytes | None] | None = None
     # Returns the headers that say when this replica last heard from the leader. These
-    # headers must be adjacent in the response, and the same for all sources that share
-    # this function.
+    # headers must be adjacent in the response. All ``Source`` objects that share this
+    # function must need the same headers.
     contact: Callable[[], Headers] | None = None
     # Returns the read barrier that a repeated read must pass before ``version`` is
     # checked. If the handler then has to run anyway, the handler finds the barrier's
@@ -109,7 +109,7 @@ class Stream(msgspec.Struct, frozen=True):
     async def send(self, write: Callable[[bytes], Awaitable[None]]) -> None:
         """Write all pieces.
 
-        On ConnectionError, the caller must abort the connection.
+        On ConnectionError, the calling code must abort the connection.
         """
         limit = asyncio.timeout(MAX_STREAM_S)
 
@@ -148,7 +148,7 @@ class _StreamPayload(Payload):
 
 
 class Held(msgspec.Struct, frozen=True):
-    """A handler's result that asks to be called again after a change or a timeout.
+    """A handler returns this to be called again after a change or a timeout.
 
     After the timeout, the request has ``HAS_WAITED`` and the handler must respond.
     """

@@ -27,9 +27,9 @@ from registry.support.names.member_list import MEMBERS_HEADER
 
 RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
-# Consul's clients expect status 500 for some of their own mistakes. This request value
-# holds the status that the metrics count instead, so that a 5xx in the metrics always
-# means that the registry has failed.
+# Consul's clients expect status 500 for some of their own mistakes. Under this key, a
+# request stores the status that the metrics count instead of 500. So a 5xx in the
+# metrics always means that the registry has failed.
 COUNTED_STATUS = web.RequestKey("counted_status", int)
 
 

@@ -39,7 +39,7 @@ PARTITIONED_WAIT_S = 1.0
 
 @dataclass(frozen=True, kw_only=True)
 class ServerContext(ReplicaContext):
-    """The base of the ``Context`` that handlers get (`registry/protocols/`).
+    """The base class of the handlers' ``Context`` (`registry/protocols/`).
 
     A handler calls ``reach`` before it reads ``catalog``: this replica may be behind.
     """
@@ -150,7 +150,7 @@ class ServerContext(ReplicaContext):
     async def reach(self, wanted: Consistency = PLAIN) -> Provenance:
         """Wait until this replica may answer a read; see ``Discovery.reach``.
 
-        That is invariant I10 in docs/internals/architecture.md.
+        Invariant I10 in docs/internals/architecture.md defines when it may answer.
         """
         return await self.discovery.reach(wanted, deadline_s=self.deadline_s())
 

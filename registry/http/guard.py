@@ -210,8 +210,9 @@ class Guard:
                     grant,
                     by_address=rule.is_local,
                 )
-            # Only its link may write another datacenter's copy. Refuse that first, as
-            # no permission would help the client.
+            # Another datacenter's copy may be written only by the link to that
+            # datacenter. Test this before the permissions, since no permission would
+            # help the client.
             if rule.permission is not Permission.DISCOVER:
                 refuse_copy(self._context.catalog, service_id)
             name = await self._name_of(service_id)
@@ -318,7 +319,7 @@ def _recheck_permission(
 def page_obstacle(request: web.Request, gate: Gate) -> str:
     """Return why the console may not write at the address that this request used.
 
-    Return "" if the console may write, within its client's permissions.
+    Return "" if the console may write there. The client's permissions still apply.
     """
     return "" if _is_known_by_token(request, gate) else pages.unsafe_address(request)
 
@@ -382,7 +383,7 @@ def user_of(request: Request) -> str:
 
 
 def judged_service(request: Request) -> str:
-    """Return the service of the path's id at the time of authorization, or "".
+    """Return the service that the id in the path was authorized for, or "".
 
     Use this instead of looking up the id again: the id may belong to another service by
     the time that the body has arrived.

@@ -86,7 +86,7 @@ class Mount:
     error_response: Callable[[Request, RegistryError], web.Response]
     # Returns True if `GET /refusals` and `GET /why` may show the refusal of this
     # request. To read those two paths, a client needs only permissions for services. So
-    # they must not show requests about anything other than services.
+    # those paths must show only requests that are about services.
     is_about_services: Callable[[Request], bool] = lambda _: True
     # Called when this replica stops, to end the requests that wait for changes.
     end_watches: Callable[[], None] = lambda: None

@@ -71,7 +71,8 @@ class RefusalLog:
         if not is_kept or error.is_routine:
             return
         if isinstance(error, NotOffered):
-            # Their clients retry forever. ``ClientTroubles`` counts these errors.
+            # Clients retry forever after this error. ``ClientTroubles`` counts it
+            # instead.
             return
         sent = _sent(request, path)
         if isinstance(error, FREQUENT) and self._refusals.has_just(

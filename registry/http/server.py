@@ -46,8 +46,9 @@ from registry.wire.limits import LimitUse
 # handler can refuse the body, and thousands of clients may send at the same moment.
 RECEIVED_BYTES = 32 * 1024
 # How many connections are accepted per iteration of the event loop. The loop accepts
-# one per listening descriptor, so the socket gets this many descriptors. With a single
-# descriptor, many clients that connect for each request would wait for seconds.
+# one connection per listening descriptor, so the listening socket gets this many
+# descriptors. With a single descriptor, clients would wait for seconds if many of them
+# open a new connection for each request.
 ACCEPTED_AT_ONCE = 8
 # The time limit for each step of a TLS handshake.
 HANDSHAKE_S = 10.0
@@ -382,7 +383,9 @@ class ApiServer:
         self._close_listeners()
         self._listener = None
         await self.end_connections()
-        await asyncio.sleep(0)  # The port must be free when this returns.
+        # Let the loop close the listeners: the port must be free when this method
+        # returns.
+        await asyncio.sleep(0)
 
     async def end_connections(self) -> None:
         """Answer requests in progress, and close all connections."""

@@ -41,8 +41,8 @@ from registry.wire.limits import LimitUse
 WATCHERS_SHARE = 0.75
 # Watchers may hold at most this share of the connections that fit into memory.
 MEMORY_SHARE = 0.95
-# Memory is measured again after every MEASURE_EACH_BYTES sent to streams. If it is
-# running out, the heaviest user's streams are ended for the next SHED_FOR_S.
+# Memory is measured again after every MEASURE_EACH_BYTES sent to streams. If memory is
+# running out, the heaviest user's streams are ended during the next SHED_FOR_S.
 MEASURE_EACH_BYTES, SHED_FOR_S = 1024**2, 0.5
 # If at least CROWD clients wait for a lock, one client is woken first, and the others
 # HEAD_START_S later. If only two wait, both are woken at once, because one of them may
@@ -269,9 +269,10 @@ class Watchers:
     def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
         """Wake one of the requests that compete for a lock before the others.
 
-        The other requests would only slow the first one down. When they are woken
-        later, they mostly find the lock taken, and do not try to acquire it. The first
-        request is chosen at random, so that no client always loses.
+        If all requests were woken together, they would only slow the winner down. The
+        requests that are woken later mostly find the lock taken, and do not try to
+        acquire it. The request to wake first is chosen at random, so that no client
+        always loses.
         """
         parked = self._parked.get(key)
         if parked is not None and parked.change is change:

@@ -2,7 +2,7 @@
 
 The signs are that the event loop lags, that a queue on a heartbeat's path is long, or
 that connections are refused. One slow iteration of the loop is not an overload, so two
-checks in a row must agree. An overload stops the lease clock, for a limited time
+measurements in a row must agree. An overload stops the lease clock, for a limited time
 (`health/leases/postponement.py`).
 """
 

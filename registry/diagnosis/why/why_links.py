@@ -85,8 +85,8 @@ def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
 def _of_empty_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
     """Explain where the calls of a service without listed instances go.
 
-    This covers both the policy's failover and the links' failover, as some callers
-    ignore policies.
+    This covers both kinds of failover: to another service by the policy, and to another
+    datacenter by a link. Both matter because some callers ignore policies.
     """
     every = list(destinations_in(catalog, callee_in(catalog, name)))
     found = taker(every)

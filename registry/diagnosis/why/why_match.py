@@ -47,10 +47,10 @@ class Matcher:
     async def match(self, query: str, sees: Sees, *, is_exact: bool) -> Match:
         """Return what a query refers to.
 
-        The result reflects the catalog at the end of the search, with three exceptions:
-        client-chosen ids, similar names, and the instances of a very large host. The
-        searches for these three yield to the event loop, so their results may be
-        slightly older.
+        Most of the result reflects the catalog at the end of this call. But three
+        searches yield to the event loop, so their results may be slightly older: the
+        searches for client-chosen ids, for similar names, and for the instances of a
+        very large host.
         """
         match = await self._match(query, sees)
         is_former_service = match.kind == "service" and not match.found
@@ -72,8 +72,8 @@ class Matcher:
         # The catalog may have changed during the search.
         match = await self._match(query, sees, namesakes)
         if match.kind == "service" and not match.found and not is_exact:
-            # The query names a former service. That must not hide live registrations
-            # whose id is the same text.
+            # The query names a former service. If live registrations have the same text
+            # as their id, show those registrations instead.
             by_id = self._by_id(query, sees, namesakes)
             match = by_id if by_id.found else match
         return match._replace(nearest=nearest, is_former_service=is_former_service)

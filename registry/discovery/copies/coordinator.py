@@ -57,14 +57,15 @@ from registry.wire.syncs import SyncState
 from registry.wire.times import time_of
 
 # A process that reads a different source may take over a sync's name only after the
-# process that holds the sync has not reported for this long. A restart of that holder
-# always takes less time.
+# process that holds the sync has not reported for this long. Restarting the holding
+# process always takes less time than this.
 OTHER_SOURCE_S = 300.0
 # After an administrator has evicted a client's sync, the client may not use that sync's
 # name for this long.
 BARRED_S = 300.0
 # The maximum number and total size of the ``Unrenewed`` leases in one report of a sync.
-# Services that do not fit go into a later report, once the earlier leases have ended.
+# If a service does not fit into these limits, it goes into a later report, once the
+# leases that did fit have ended.
 MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
 # If the list of a token's permissions is longer than this, a sync's report stores only
 # a hash of the list.
@@ -259,7 +260,8 @@ def _unrenewed(
 ) -> tuple[Unrenewed, ...]:
     """Return the leases of the ``lost`` services, oldest first.
 
-    The token may no longer register these services, so its reports do not renew them.
+    The sync's token has lost the permission to register these services, so the sync's
+    reports do not renew their copies.
     """
     last, left = record.report, set(lost)
     newest = Unrenewed(tuple(lost), record.position, record.at_ms, last.ttl_seconds)
@@ -294,7 +296,7 @@ def _lost_permission(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> 
 
 
 def _other_options(held: SyncReport, standby: SyncReport) -> tuple[str, ...]:
-    """Return a warning if standby and holder list different services for failover."""
+    """Warn if the standby and holding processes list different failover services."""
     if set(held.failover) == set(standby.failover):
         return ()
     now, then = (", ".join(one.failover) or "no service" for one in (held, standby))
@@ -322,9 +324,10 @@ class SyncWriter:
         permissions: tuple[str, ...],
         deadline_s: float,
     ) -> None:
-        """``covers`` returns True if the client may register a service (``*``: all).
+        """``covers(name)`` is True if the client may register that service.
 
-        ``permissions`` holds the service names and prefixes that ``covers`` accepts.
+        The name ``*`` asks about all services. ``permissions`` holds the service names
+        and prefixes that ``covers`` accepts.
         """
         self._context = context
         self._catalog = context.catalog
@@ -368,7 +371,7 @@ class SyncWriter:
         return bool(had) and not any(map(self._covers, had))
 
     def _lost(self) -> list[ServiceName]:
-        """Return the services that the sync copied, but the client may not register."""
+        """Return the sync's copied services that the client may not register."""
         if self._covers("*"):
             return []
         syncs = self._catalog.syncs
@@ -427,9 +430,9 @@ class SyncWriter:
         if report.is_partial and not self._context.proposals.agreed_rules().sync_parts:
             report = replace(report, source_error="", source_age_s=0.0)
             report = replace(report, is_partial=False, is_part_empty=False)
-        # The write is refused if the log has a newer report that this replica had not
-        # applied yet. By the time of the refusal, the replica has applied that newer
-        # report, so try again.
+        # The write is refused if the log has a newer report of this sync, which this
+        # replica had not applied when it built the write. By the time of the refusal,
+        # the replica has applied that newer report, so try again.
         for _ in range(3):
             record = self.record()
             if record is not None and record.is_removed:
@@ -448,8 +451,8 @@ class SyncWriter:
                     await self._catch_up()
                     self.record()
             elif record is not None and record.term and record.report.source_error:
-                # At its last report, the process could not read its source. So this
-                # report may be the first that says which source it reads.
+                # At its last report, the process could not read its source. So the new
+                # report may be the first one that identifies the source.
                 self._demand_same_source(record, report)
             stored = self._within_permissions(record, self._to_store(record, report))
             outcome = await self._store(stored, record.position if record else 0)
@@ -547,8 +550,8 @@ class SyncWriter:
         return is_better or not self._is_held(record)
 
     def _demand_same_source(self, record: SyncRecord, new: SyncReport) -> None:
-        # A link needs no check here. If a link's source changes, the link's process
-        # itself takes care not to end the copies from the former source.
+        # A link is exempt. If a link's source changes, the link's process itself takes
+        # care not to end the copies from the former source.
         if is_remote(self._name):
             return
         old = record.report
@@ -649,8 +652,8 @@ class SyncWriter:
         bar = SyncReport(kind="", holder="", ttl_seconds=BARRED_S, client=client)
         ended = 0
         while True:
-            # Look up the syncs again in each iteration, because a restore replaces
-            # their store.
+            # Read ``catalog.syncs`` again in each iteration, because restoring a
+            # snapshot replaces that object.
             syncs = self._catalog.syncs
             record = syncs.records.get(self._name)
             if record is not None and record.report.client != client:

@@ -6,15 +6,15 @@ replica keeps no state between two pages, because the ``Cursor`` says where to c
     no cursor -> the whole list, by name and address -> the changes since it began -> …
 
 1. A page is ``complete`` if the reader then has everything up to one log index. The
-   full list is not a snapshot, so the reader has everything only after it has also
-   received the changes made since the list began.
+   full list is not read at a single point in time, so the reader has everything only
+   after it has also received the changes made since the list began.
 2. The list restarts if the cursor comes from another cluster, was made for other
    service patterns or permissions, or is older than the changes that ``Watch``
    remembers.
 3. No page shows an older state than an earlier page, whichever replica serves it.
 4. Nothing that comes from another datacenter is exported, so links form no loop.
 5. A page is not complete if it lists a candidate of an election, and that instance
-   changed while the page was built. Such a page could show the service's new leader,
+   changed while the page was built. Such a page could show the election's new leader,
    while the reader's copy of the former leader still has the leader tag.
 """
 
@@ -34,8 +34,8 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.prefix_patterns import matches, overlaps
 from registry.support.names.remote_names import is_remote
 
-# The size limit of one page of the export. The address that reaches the limit is the
-# page's last.
+# The size limit of one page of the export. The page ends after the address with which
+# it reaches this size.
 PAGE_BYTES = 1024 * 1024
 
 
@@ -69,7 +69,7 @@ class Scope(msgspec.Struct, frozen=True):
         return is_own and matches(self.wanted, name) and matches(self.permitted, name)
 
     def denied(self) -> list[str]:
-        """Return the wanted patterns for which the reader may see no service."""
+        """Return the wanted patterns that match no service visible to the reader."""
         return [one for one in self.wanted if not overlaps(self.permitted, one)]
 
     def digest(self) -> str:
@@ -140,7 +140,7 @@ class ExportPages:
     def _keys(self, scope: Scope, after: Key | None) -> Iterator[Key | None]:
         """Yield the addresses in scope, and a None before each service.
 
-        The None lets the caller pause, even while it skips many services.
+        The None lets the calling code pause, even while many services are skipped.
         """
         names = self._catalog.names()
         for name in islice(names, bisect_left(names, after[0]) if after else 0, None):
@@ -172,7 +172,7 @@ class ExportPages:
         return Page([*found.values()], cursor, is_first=False, is_complete=is_complete)
 
     def _is_overtaken(self, found: Container[Key], index: int) -> bool:
-        """True if a candidate of an election in ``found`` changed after ``index``."""
+        """True if an election candidate in ``found`` changed after ``index``."""
         if index == self._catalog.index:
             return False
         if (later := self._watch.since(index)) is None:

@@ -27,8 +27,8 @@ MAX_NAMES = 50
 # The summary blames a host or zone only if it has at least this many failures, and more
 # than half of all failures.
 MIN_FAILURES = 3
-# A host or zone is blamed only if, in addition, most of its instances fail, or its
-# failure rate is at least this multiple of the rate elsewhere.
+# A further condition for blaming a host or zone: either most of its instances fail, or
+# its failure rate is at least this multiple of the rate elsewhere.
 MIN_FACTOR = 2
 # A host or zone with more than this share of all instances is blamed only if most of
 # its instances fail. Reaching ``MIN_FACTOR`` is not enough for such a large host or
@@ -96,7 +96,7 @@ async def lost_registrations(context: ReplicaContext) -> list[Registration]:
 
 
 def _is_excused(catalog: Catalog, name: str) -> bool:
-    """True if the service's outage is dismissed, or it is allowed to be empty."""
+    """True if the service may be empty, or its outage has been dismissed."""
     is_dismissed = catalog.state_of(name) is ServiceState.DISMISSED
     return is_dismissed or catalog.may_be_empty(name)
 

@@ -80,7 +80,7 @@ class MachineList:
     async def _is_host(self, machine: Machine) -> bool:
         """True if a name without a machine record should be listed as a host.
 
-        Some instance must use the name, and it must not be the address of another
+        Some instance must use the name, and the name must not be the address of another
         machine.
         """
         name = machine.name
@@ -92,7 +92,7 @@ class MachineList:
         )
 
     async def usage(self, machine: Machine) -> Usage:
-        """Count the instances on ``machine``, which must come from ``after``."""
+        """Count the instances on a machine that the method ``after`` has yielded."""
         catalog, instances = self._catalog, machine.instances
         names = {n for r in machine.records for n in r.shown.registration.machine}
         lost = {

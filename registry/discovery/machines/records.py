@@ -1,4 +1,4 @@
-"""Reads machines as a given reader may see them, and builds machine records.
+"""Reads the machines that one reader may see, and builds machine records.
 
 ``registry.state.catalog.instances.machines`` describes how the records are stored.
 """
@@ -36,9 +36,9 @@ _MAX_LOOKED_AT = 1_000
 AT_ONCE = 1_000
 # The id suffix of a record that puts a machine into maintenance.
 MAINTENANCE = "/maintenance"
-# An annotation for a record that applies to fewer services than its writer may
-# register. Its value lists the writer's services, separated by spaces. The annotation's
-# key is stored in the log, so it must not change.
+# An annotation that lists, separated by spaces, the services that a record's writer may
+# register. It is set if the record applies to fewer services than that. The
+# annotation's name is stored in the log, so it must not change.
 WRITER = "machine.writer"
 
 
@@ -110,8 +110,8 @@ async def instances_on(
 async def machine_named(catalog: Catalog, name: str, sees: Sees, lane: Lane) -> Machine:
     """Return the machine with this name. It may have no records, and no instances.
 
-    A reader sees a record if it may see one of the record's services, or an instance
-    that the record applies to.
+    A record is visible to a reader who may see one of the record's services, or an
+    instance that the record applies to.
     """
     records: list[Record] = []
     guests: dict[tuple[str, ...], list[Instance]] = {}
@@ -209,9 +209,9 @@ def addresses_in(records: Iterable[Registration]) -> list[str]:
 def record_request(
     name: str, services: Collection[str], addresses: Iterable[str] = ()
 ) -> RegistrationRequest:
-    """Return the basic request for a machine record, for the caller to complete.
+    """Return a machine record's basic request, for the calling code to complete.
 
-    If the caller adds probed checks, it must also set ``initial_status`` to starting.
+    If that code adds probed checks, it must also set ``initial_status`` to starting.
     The first address is the main one. A loopback address identifies no machine, so
     instances at a loopback address do not count as being on this machine.
     """

@@ -7,8 +7,8 @@ has all the permissions of the client that wrote the record.
 A maintenance is stored in separate records, which are removed when it ends. So starting
 or ending a maintenance cannot overwrite a concurrent change to the machine's checks.
 
-All writes need schema 9, and raise UpgradePending before that. The caller must first
-wait until this replica has applied every acknowledged write.
+All writes need schema 9, and raise UpgradePending before that. The calling code must
+first wait until this replica has applied every acknowledged write.
 """
 
 import asyncio
@@ -67,8 +67,9 @@ class MachineWriter:
         Any token can attach an address to a machine name, but the address counts only
         for the services of that token. Another record of the same machine may cover
         further services. That record is included only if two conditions hold. First,
-        the record has no address of its own. Second, each instance that the record
-        applies to either belongs to the token's services or runs at this address.
+        the record has no address of its own. Second, each instance under that record
+        must either belong to a service of the token that attached the address, or run
+        at this address.
         """
         found = {r.service_id: r for r in self.records(word)}
         for name, services in self._nodes_at(word).items():
@@ -112,9 +113,9 @@ class MachineWriter:
     def _names_for(self, word: str) -> list[str]:
         """Return the machine's name, then its addresses, from trusted records only.
 
-        A record is trusted if its writer may register all of the client's services.
-        Without this rule, a token with few permissions could redirect the maintenance
-        to other services.
+        A record is trusted if the client that wrote it may register all services that
+        the current client may register. Without this rule, a token with few permissions
+        could redirect the maintenance to other services.
         """
         trusted = [
             r
@@ -136,8 +137,8 @@ class MachineWriter:
         ``mark`` becomes part of the record ids, so maintenances with different marks do
         not replace each other.
 
-        The names are resolved only now, so a machine that gets the address later has no
-        record.
+        ``word`` is resolved only once, during this call. So a machine that gets the
+        address later has no maintenance record.
         """
         own, *addresses = self._names_for(word)
         first = record_request(own, self._services, addresses)
@@ -169,7 +170,10 @@ class MachineWriter:
         return max(await _together(map(begin, records)))
 
     async def end_maintenance(self, word: str, *, deadline_s: float) -> int:
-        """End each maintenance that the client may end; count the removed records."""
+        """End each maintenance that the client may end.
+
+        Returns the number of records that were removed.
+        """
         records = list(filter(is_maintenance, self.reached(word)))
         return await self.remove(records, deadline_s=deadline_s)
 

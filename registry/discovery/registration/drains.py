@@ -4,8 +4,8 @@ A drain names one registration, which may have ended already, or a host with all
 instances. The drain is stored for the instance's address, so it survives restarts of
 the service. Drain and undrain are both safe to repeat.
 
-Ids and hosts are looked up in this replica's catalog. So the caller must first wait
-until the replica has applied every acknowledged write (``Discovery.reach``).
+Ids and hosts are looked up in this replica's catalog. So the calling code must first
+wait until the replica has applied every acknowledged write (``Discovery.reach``).
 """
 
 import asyncio
@@ -115,7 +115,7 @@ class Drains:
         return replace(drained, services=frozenset(name for name, *_ in keys))
 
     async def undrain_host(self, host: str, *, deadline_s: float) -> Drained:
-        """End every drain and maintenance of a host, even for ended instances."""
+        """End a host's drains and maintenances, even if the instances are gone."""
         drained = [key for key, _ in self._catalog.drains.all()]
         present = await self._at_host(host, self._catalog.instances.keys_of_host(host))
         keys = await self._at_host(host, drained)

@@ -591,8 +591,8 @@ class Registrar:
             )
             if report is not None and report.check and sender and wait_s > SHORT_WAIT_S:
                 # A check report that repeats the last result also renews the lease, so
-                # one command is enough. If that command is refused, the separate writes
-                # below determine the error.
+                # one command is enough. If that command is refused, fall back to the
+                # separate renewal and report below, which raise the right error.
                 command = self._check_report(service_id, report.finding, name)
                 with suppress(UnknownCheck, UnknownServiceId):
                     return await self._held(command, sender, wait_s, deadline_s)
@@ -680,8 +680,8 @@ class Registrar:
         """Return how long a heartbeat with this status report may be delayed."""
         if report.check:
             if self._why_not_reportable(service_id, report.check):
-                # A client may send the wrong check id in every heartbeat, so batch such
-                # heartbeats, too.
+                # A client may send the wrong check id in every heartbeat, so batch
+                # heartbeats with a wrong check id, too.
                 return SHORT_WAIT_S
             return inf if self._repeats(service_id, report.finding, name) else AT_ONCE
         registration = self._catalog.registration(service_id)
@@ -799,7 +799,7 @@ class Registrar:
         """Propose the reported status; return the log index, or 0 if unchanged."""
         registration = self._catalog.registration(service_id)
         if registration is None or name not in ("", registration.name):
-            # The registration ended after its renewal.
+            # The registration has ended since the heartbeat renewed it.
             raise _unknown_id(service_id)
         # Read the status from the catalog's ``Slot``, which keeps the instance's own
         # status even during a drain.
@@ -832,9 +832,9 @@ class Registrar:
     def _status_by_checks(self, slot: Slot) -> SetStatus | None:
         """Return a command that sets "unhealthy" if a check is failing, else None.
 
-        This is used when a service reports "healthy". Until then, the service's earlier
-        status report took precedence over the check's result. Now that result counts
-        again.
+        This is used when a service reports "healthy". The service's earlier status
+        report took precedence over the check's result, but with the new report that
+        result counts again.
         """
         newest = self._catalog.instances.newest_lease(slot).registration
         failing = failing_probes(newest, self._catalog.results.of(newest.service_id))

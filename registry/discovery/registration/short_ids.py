@@ -80,8 +80,9 @@ class ShortIds(Listener):
         rivals = [r for r in found if catalog.registration(r.service_id)]
         own = next((r for r in found if r.service_id == sent), None)
         if own and any(self._has_run_beside(own, other) for other in rivals):
-            # The registration with this exact id has ended. Return it anyway, so that a
-            # repeated deregistration does not end another instance.
+            # The registration whose full id was sent has ended. Return its id anyway,
+            # so that a repeated deregistration does not end another instance that has
+            # the sent text as its short id.
             return own.service_id
         if rivals:
             chosen = max(rivals, key=lambda r: (r.service_id == sent, r.generation))

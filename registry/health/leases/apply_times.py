@@ -8,11 +8,11 @@ timestamp, and every replica has the times that it needs if it becomes the leade
     level 1  buckets of 80 ms, older ones
     level 2  buckets of 320 ms, ...           LENGTH buckets a level: bounded memory
 
-A lookup returns the last time of the bucket. That time is never too early. It is too
-late by at most the width of the bucket, which is 20 ms for the last five minutes and
-grows with age. An index that is older than the table gets the table's first time. So
-after a restart, all restored entries count as applied at the moment of the restore.
-This module does no I/O and reads no clock.
+Looking up an index returns the last time in its bucket. That time is never too early.
+It is too late by at most the width of the bucket, which is 20 ms for the last five
+minutes and grows with age. An index that is older than the table gets the table's first
+time. So after a restart, all restored entries count as applied at the moment of the
+restore. This module does no I/O and reads no clock.
 """
 
 from array import array

@@ -4,7 +4,7 @@ Everything here about heartbeats also applies to the reports of TTL checks. A cl
 that sends the heartbeats of many instances one after another would be slowed by every
 delay. So a heartbeat gets a long delay only if its client paused for a long time before
 sending it, and the delay is a small fraction of that pause. This module reads no clock:
-the caller passes the time.
+the calling code passes the time.
 
 1. A client is identified by its connection if that connection has had a response
    before, and otherwise by its address. But a script may keep one connection per
@@ -22,9 +22,9 @@ the caller passes the time.
    pause.
 4. A client with several instances may send its heartbeats to the replicas round-robin.
    To each replica, its pauses then look longer by a factor of the number of replicas.
-5. If a connection's heartbeat immediately follows a response to its address, twice in
-   succession, the connection counts as not having paused. Such a connection belongs to
-   a script, even if other clients share the address.
+5. A connection counts as not having paused if two successive heartbeats on it each
+   arrive right after a response was sent to the connection's address. Such a connection
+   belongs to a script, even if other clients share the address.
 6. On a nearly idle replica no heartbeat is delayed, as batching would save little.
 """
 
@@ -34,8 +34,8 @@ from math import inf
 import msgspec
 
 AT_ONCE = 0.0
-# SHORT_WAIT_S is the delay of a heartbeat that follows no long pause of its client.
-# LONG_WAIT_S is the longest delay of any heartbeat.
+# SHORT_WAIT_S is the delay of a heartbeat whose client has not paused for long before
+# sending it. LONG_WAIT_S is the longest delay of any heartbeat.
 SHORT_WAIT_S, LONG_WAIT_S = 0.02, 0.25
 # A client's pause between heartbeats counts as long if it lasts at least LONG_PAUSE_S
 # times the number of replicas (rule 4 in the module's docstring).
@@ -49,8 +49,8 @@ ROW, QUICK_S = 3, 0.1
 # heartbeats without a long pause. Independent instances on one host seldom reach this
 # number, unless there are dozens of them.
 SERIES = 6
-# A heartbeat that arrives within this time of a response counts as following that
-# response immediately (rule 5).
+# A heartbeat counts as following a response immediately if it arrives within this time
+# after the response (rule 5 in the module's docstring).
 FOLLOWS_S = 0.005
 # The cap on ``Pace.overlaps``, which counts the overlapping heartbeats from one
 # address. The address counts as shared by several clients while that count is above 0.

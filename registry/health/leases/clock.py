@@ -7,12 +7,12 @@
 - It stops during an outage (no leader, no quorum, no commits). Time that it counted
   before the outage was noticed becomes a debt: the clock later stands still for that
   long.
-- It skips time in which a voter is overloaded (`postponement.py`).
+- It skips time in which a voter or a read replica is overloaded (`postponement.py`).
 
 So time in which a lease could not have been renewed never counts against that lease,
 whatever the reason was (invariant I4 in docs/internals/architecture.md). Each replica
 has its own clock, and only differences between its readings are meaningful. This module
-reads no clock: the caller passes the monotonic time.
+reads no clock: the calling code passes the monotonic time.
 """
 
 from collections.abc import Callable

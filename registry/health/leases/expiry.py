@@ -83,13 +83,13 @@ class MassExpiry:
     """Holds back expiry when many leases are about to end together.
 
     Only the leases that depend on heartbeats alone count here. In a mass expiry, more
-    than half of them, and at least five, have at most a third of their TTL left. A
-    network failure is then more likely than that many dead services, so the expiry of
-    each of these leases is held back for one more TTL. This hold ends when most
-    heartbeats arrive again. The leases that are still overdue then get time for one
-    more heartbeat, as heartbeats do not all return at once.
+    than half of those leases, and at least five, have at most a third of their TTL
+    left. A network failure is then more likely than the death of so many services, so
+    the expiry of each of these leases is held back for one more TTL. This hold ends
+    when most heartbeats arrive again. The leases that are still overdue then get time
+    for one more heartbeat, as heartbeats do not all return at once.
 
-    An object lives for one term of this replica's leadership.
+    Each ``MassExpiry`` object lives for one term of this replica's leadership.
     """
 
     def __init__(
@@ -105,8 +105,9 @@ class MassExpiry:
         self._observer = observer
         self._now_s = now_s
         self._lane = lane
-        # The number of leases that are about to end while expiry is held back. It
-        # leaves out draining instances, and services that are allowed to be empty.
+        # The number of leases that are about to end while expiry is held back. The
+        # count leaves out draining instances, and the instances of services that are
+        # allowed to be empty.
         self.silent = 0
 
     async def begins_with(self, due: list[ServiceId]) -> bool:
@@ -243,9 +244,10 @@ class LeaseExpiry(Listener):
             index = countdown.position >> POSITION_BITS
             age_s = lease_now_s - self._apply_times.at(index)
             if age_s + self._lease_clock.max_owed_s >= steady_s:
-                # Since the renewal, this replica has restarted or its lease clock has
-                # stopped. So the leader may have counted more time than this replica.
-                # Rely on the wall clock, unless it is clearly wrong.
+                # Since the countdown began, this replica has restarted or its lease
+                # clock has stopped. So the leader may have counted more time than this
+                # replica. Rely on the wall clock, unless the wall clock is clearly
+                # wrong.
                 is_wrong = wall_age_s < age_s - MAX_SKEW_S
                 if is_wrong or countdown.position != lease.renewed_at:
                     return 0.0
@@ -397,8 +399,8 @@ class LeaseExpiry(Listener):
         deregistered = sum(service_id in were_expired for service_id in ended)
         self._observer.observe_evictions("lease_expired", len(ended) - deregistered)
         self._observer.observe_evictions("deregister_after", deregistered)
-        # A lease has a new deadline if it was renewed meanwhile, or if it has expired
-        # but its registration is kept.
+        # Queue the leases again, because a lease may have a new deadline. That is so if
+        # it was renewed meanwhile, or if it has expired but its registration is kept.
         for item in items:
             self._enter_lease(item.service_id)
 

@@ -8,8 +8,8 @@ leases are protected by their checks and by second opinions. The instances of a 
 test are never at risk either: they would outnumber the real instances, and all expire
 together when the test is killed. A lease is examined only when its state could change.
 
-A *countdown* is the running timeout of a lease or of a named check. The TTL of a check
-that the instance reports itself is treated like a lease that depends on heartbeats. For
+A *countdown* is the running timeout of a lease or of a named check. A TTL check, whose
+results the instance reports, is treated like a lease that depends on heartbeats. For
 each registration, the queue holds only the countdown that ends first.
 """
 

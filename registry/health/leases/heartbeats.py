@@ -5,15 +5,15 @@ batched: heartbeats, check reports that change nothing, and the leader's renewal
 passed checks. Each renewal may be delayed by a short or a long wait (see
 `batch_delay.py`). The code calls a renewal with a long wait "held". The batch is
 proposed when its most urgent renewal is due, or just before any other command of this
-replica. Each caller gets its response after the commit.
+replica. Each request gets its response after the commit.
 
 A heartbeat with the short wait is proposed 20 ms after the batch's first heartbeat, or
 as soon as the batch has the expected number of service ids. That number is at least
-eight. It is based on how many heartbeats were just answered, since busy clients may
+eight, and is based on how many heartbeats were just answered, since busy clients may
 send again at once. A client that sends heartbeats back to back does not wait at all
 while it is the only client with the short wait.
 
-This module does not use a WorkQueue, because each caller waits for a result, and the
+This module does not use a WorkQueue, because each request waits for a result, and the
 results decide how long the next batch collects renewals.
 """
 
@@ -74,7 +74,7 @@ Reported = tuple[int, dict[int, Code | None]]
 class _Gathering:
     """One batch of renewals that is being collected, and the futures for its results.
 
-    Several callers may renew the same service id.
+    Several requests may renew the same service id.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -176,8 +176,8 @@ class HeartbeatBatcher(Listener):
         """Renew one lease. The result maps its id to OK, REVIVED or a refusal.
 
         All heartbeats that are sent together get the same future, which cannot be
-        cancelled. At the latest, the future is done shortly after the latest deadline
-        of those heartbeats. The future may fail with a subclass of NotReplicated, or
+        cancelled. The future is done no later than shortly after the last of those
+        heartbeats' deadlines. The future may fail with a subclass of NotReplicated, or
         with OutcomeUnknown.
         """
         if self._waiting >= MAX_WAITING:
@@ -248,8 +248,8 @@ class HeartbeatBatcher(Listener):
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         # If another replica's write has changed an instance whose renewal we are
-        # delaying, send the renewal at once. After that write, the renewal may change
-        # the instance's status.
+        # delaying, send the renewal at once. Because of that write, the renewal may now
+        # change the instance's status.
         held_keys = self._gathering.held_keys
         if held_keys and not held_keys.isdisjoint(keys):
             self._send_by(-inf)
@@ -302,9 +302,9 @@ class HeartbeatBatcher(Listener):
         """Propose the current batch in the next iteration of the event loop.
 
         Returns True while long-delayed renewals are still waiting for that iteration.
-        The caller must not propose any other command until those renewals are proposed.
-        Otherwise an old passing report could undo a later failure, or apply to a new
-        registration.
+        The calling code must not propose any other command until those renewals are
+        proposed. Otherwise an old passing report could undo a later failure, or apply
+        to a new registration.
         """
         if self._timer is not None:
             self._timer.cancel()
@@ -342,7 +342,8 @@ class HeartbeatBatcher(Listener):
         except RegistryError as error:
             answer.fail(error)
         except Exception:
-            # Fail the callers' future at once, whatever the error is.
+            # Whatever the error is, fail the future at once, since requests wait for
+            # it.
             answer.fail(InternalRefusal("the renewal failed"))
             raise
 

@@ -69,8 +69,8 @@ def may_try_again(
 def better(first: ProbeResult, second: ProbeResult) -> ProbeResult:
     """Choose between two probe results, one for each host name.
 
-    A failure may only mean that the server refuses the host name. This prefers the
-    result for which that is less likely.
+    A failure may only mean that the server refuses the host name. So this function
+    prefers the result that is less likely to be such a refusal.
     """
     if second.passed or second.wrong_status >= 500 > first.wrong_status:
         return second

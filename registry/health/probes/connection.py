@@ -90,9 +90,9 @@ class Connection(asyncio.Protocol):
         ``if_closed`` is the cause to report if the peer closes the connection.
 
         If too many handshakes are pending, the oldest handshake frees its TLS state,
-        but its probe keeps waiting. If the server of that probe hangs, the probe still
-        times out as usual. If the server does respond, the handshake cannot continue,
-        and that probe is inconclusive.
+        but the probe that began it keeps waiting. If that probe's server hangs, the
+        probe still times out as usual. If the server does respond, the handshake cannot
+        continue, and the probe is inconclusive.
         """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         if len(under_way) >= MAX_HANDSHAKES:
@@ -129,7 +129,8 @@ class Connection(asyncio.Protocol):
         while True:
             try:
                 if self._incoming.pending:
-                    return self._tls.read(SLICE_BYTES)  # No TLS record is longer.
+                    # No TLS record is longer than SLICE_BYTES.
+                    return self._tls.read(SLICE_BYTES)
             except ssl.SSLWantReadError:
                 self._send(self._outgoing.read())
             except ssl.SSLZeroReturnError:

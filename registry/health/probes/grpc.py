@@ -9,8 +9,8 @@ channel.
 With TLS, our own first connection makes a handshake, with the same settings and error
 texts as other checks. The library is then told to trust exactly the certificate that
 the server presented. The library cannot skip verification. So if a check asks to skip
-it, the issuer does not matter, but the certificate must still have the right name and
-dates.
+verification, the certificate's issuer does not matter, but the certificate must still
+have the right name and dates.
 """
 
 import asyncio

@@ -145,8 +145,9 @@ class _Visit:
             if not request.may_be_repeated and request in asked:
                 return failed(f"{status} to the same address")
             if request.host != asked[-1].host:
-                # Resolve the new host first. If it is denied or unknown, the probe then
-                # fails with a cause that does not mention the redirect.
+                # Resolve the new host before following the redirect. If that host is
+                # denied or unknown, the probe then fails with a cause that does not
+                # mention the redirect.
                 await self._tools.resolver.addresses(request.host)
                 self._tools.resolver.note_redirect(request.host)
             if len(asked) > max_redirects:
@@ -189,8 +190,9 @@ class _Visit:
         try:
             return await self._ask_new(request, peer, may_keep, proven)
         except _NoAnswer:
-            # A new connection closed without a response. Retry once, except for checks
-            # with their own TLS settings, which earlier versions did not retry either.
+            # A new connection closed without a response. Retry once, unless the check
+            # has its own TLS settings. Earlier versions did not retry those checks
+            # either.
             if not self._may_repeat or _has_own_tls(self._target):
                 raise
         return await self._ask_new(request, peer, may_keep)

@@ -46,9 +46,9 @@ class KeptConnections:
         self._tls: dict[Connection, None] = {}
         self._share = 1.0
         self._idle: dict[Peer, list[Connection]] = {}
-        # The first connection to a target may be used between 1 and MAX_USES times. So
-        # targets that were first checked together do not all need a new handshake at
-        # the same time.
+        # The first connection to each target gets a different number of uses, from 1 to
+        # MAX_USES. So targets that were first checked together do not all need a new
+        # handshake at the same time.
         self._first_uses = itertools.cycle(range(MAX_USES, 0, -1))
 
     @property
@@ -75,7 +75,7 @@ class KeptConnections:
         return True
 
     def take(self, peer: Peer) -> Connection | None:
-        """Return an idle connection, which the caller must give back or close."""
+        """Return an idle connection. The calling code must give it back or close it."""
         if (idle := self._idle.get(peer)) is None:
             return None
         connection = idle[-1]

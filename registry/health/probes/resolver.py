@@ -45,7 +45,8 @@ MAX_SLOW_LOOKUPS = 128
 # The most lookups that may be running or queued. Beyond that, a check gets the name's
 # expired answer if there is one, and otherwise fails at once.
 MAX_WAITING = 8192
-# The maximum number of addresses used per name.
+# The most DNS lookups that may be running or queued. Beyond that, a check uses the
+# expired DNS answer for its host if there is one, and otherwise fails at once.
 MAX_ADDRESSES = 16
 LEAST_KEPT_S = 5.0
 MAX_KEPT_S = 60.0
@@ -255,8 +256,8 @@ class Resolver:
     async def _look_up(self, name: str) -> Resolution:
         try:
             # No deadline is needed, since the hosts file is read synchronously. If the
-            # process stalled, a deadline would only discard a valid answer, and send
-            # the name to the name server.
+            # process stalled, a deadline would only make us discard a valid answer and
+            # ask the name server instead.
             answer = await self._ask(self._hosts, name, limit_s=None)
             if not answer.addresses:
                 turns = self._slow_turns if name in self._silent else self._turns

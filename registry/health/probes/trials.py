@@ -7,9 +7,9 @@ users. A *trial* finds that out:
    the request. The first connection is kept only if the second gets the same status in
    time.
 2. A trial runs after its check, and is aborted by any other probe of that port.
-3. When we replace a connection because it has no uses left, the new connection needs no
-   new trial. If a connection closes in any other way, a new trial is needed, since
-   another server may then have the port.
+3. When we replace a connection because it has reached its limit of uses, the new
+   connection needs no new trial. If a connection closes in any other way, a new trial
+   is needed, since another server may then have the port.
 4. A trial that times out while the prober is busy says nothing about the server. So the
    server gets a few more trials before it must wait for ``TRIAL_EACH_S``.
 """
@@ -106,8 +106,8 @@ class Trials:
             was_busy = time.thread_time() - began_cpu_s >= BUSY_S
             tried.may_repeat = was_busy and tried.trials < MAX_SPOILT
 
-        # This timeout does not abort the second request, because a broken pipe can
-        # crash a simple server.
+        # When this timer fires, it closes the first connection. It does not abort the
+        # second request, because a broken pipe can crash a simple server.
         timer = asyncio.get_running_loop().call_later(TRIAL_S, give_up)
         is_proven = False
         with suppress(OSError):

@@ -14,9 +14,9 @@ PAUSE_S = 0.004
 # the next burst is a single probe.
 BUSY_S = 0.02
 # The number of probes per burst is reduced until the event loop uses less CPU time than
-# this between two bursts. Otherwise the test of whether a connection may be kept
-# (`trials.py`) would never finish in time, and an overloaded worker could never keep
-# its connections.
+# this between two bursts. This matters for the test of whether a connection may be kept
+# (`trials.py`). With larger bursts, that test would never finish in time, and an
+# overloaded worker could never keep its connections.
 COSTLY_S = 0.008
 
 Probing = Callable[[], Coroutine[None, None, None]]

@@ -74,7 +74,7 @@ class Pool(Protocol):
         """Take over a probe that a worker has lost."""
 
     def count_use(self, cpu_s: float, work: int) -> None:
-        """Count a worker's CPU time, and the work of its self-started probes."""
+        """Count a worker's CPU time, and the work of probes that it began itself."""
 
 
 class WorkerProcess:
@@ -297,8 +297,9 @@ def _spawn(
 
     The worker starts with all signals blocked. systemd sends TERM to all processes of
     the service, but checks must continue until the replica has transferred its
-    leadership. The worker also gets its own process group. If the replica dies, POSIX
-    then sends SIGCONT to a stopped worker, so that it can exit.
+    leadership. The worker also gets its own process group. If the replica dies while
+    the worker is stopped, POSIX sends SIGCONT to that group, so that the worker can
+    exit.
     """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:

@@ -19,8 +19,8 @@ from registry.ports import Clock, ProbeResult, ProbeTarget
 # leader may have stalled, and another leader may be running the checks by then.
 LEADER_SILENT_S = 2.0
 # PASS_WAITS_S is the longest delay before the worker reports a passed probe.
-# RETURN_WAITS_S is the longest delay before it reports that it hands a check back to
-# the leader.
+# RETURN_WAITS_S is the longest delay before the worker hands a check back to the
+# leader.
 PASS_WAITS_S, RETURN_WAITS_S = 0.1, 0.005
 
 

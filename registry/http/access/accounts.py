@@ -17,8 +17,9 @@ from registry.http.access.grants import Grant, Permission, RateLimit
 from registry.http.access.patterns import Patterns
 from registry.state.catalog.tokens.entries import TokenEntry
 
-# The name of the issuer that token entries have by default. Unless the tokens file
-# configures that issuer, it is the Kubernetes cluster that the replica runs in.
+# The issuer name that a token entry has by default. Unless the tokens file configures
+# an issuer with this name, the name stands for the Kubernetes cluster that the replica
+# runs in.
 KUBERNETES = "kubernetes"
 AUDIENCE = "service-registry"
 GROUPS_CLAIM = "groups"
@@ -32,8 +33,8 @@ _HTTPS = re.compile(r"https://[^\s/@?#]+(/\S*)?")
 # Matches only the hosts that a Content-Security-Policy can express.
 _ORIGIN = re.compile(r"(https://[A-Za-z0-9.-]+(?::[0-9]+)?)(/\S*)?")
 # These match the service patterns in which the namespace can be told apart from the
-# rest of a service name. In such a pattern, one of the characters `._:~` sets off the
-# namespace. No namespace contains these characters.
+# rest of a service name. In those patterns, one of the characters `._:~` separates the
+# namespace from the rest. No namespace contains these characters.
 _NAMESPACE_FIRST = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([._:~].*)?")
 _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
 

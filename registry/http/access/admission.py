@@ -12,8 +12,8 @@
    it has applied those entries again. It also accepts none while it refills an empty
    disk.
 4. A request to the key-value store does not fail at once. It waits for a leader, just
-   like a request with a token from the tokens file. Such clients have no other replica
-   to try, and Spring treats every 5xx response as an empty folder of keys.
+   like a request with a token from the tokens file. The store's clients have no other
+   replica to try, and Spring treats every 5xx response as an empty folder of keys.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ RETRY_S = 0.2
 
 
 class Admission:
-    """Calls the gate, but first lets the replica catch up if its tokens may be old."""
+    """Calls the gate, after catching up if this replica's tokens may be outdated."""
 
     def __init__(
         self, gate: Gate, context: ReplicaContext, consensus: Consensus
@@ -81,8 +81,8 @@ class Admission:
                 if not self._may_be_new(caller, authorization):
                     return grant
                 # If the client is known, it may have been given the permission a moment
-                # ago, so try to catch up. If that fails, assume that the client lacks
-                # the permission, and do not wait for a leader.
+                # ago, so try to catch up. If catching up fails, assume that the client
+                # lacks the permission, and do not wait for a leader.
                 is_needed = known is None or not self._trusts(known, is_read=is_read)
             elif grant is None or self._trusts(grant, is_read=is_read):
                 return grant

@@ -41,8 +41,8 @@ class Kept(msgspec.Struct, gc=False):
     kind: AuditKind
     fields: dict[str, str]
     size_bytes: int
-    # The number of refusals that the log's rate limit skipped within a second after
-    # this record.
+    # How many refusals were left out of the log in the second after this record,
+    # because of the log's rate limit.
     left_out: int = 0
 
 

@@ -3,9 +3,10 @@
 A grant is built on first use, so loading a snapshot with many tokens does not stall the
 replica. If an entry in use changes or expires, the gate re-checks all clients.
 
-Imported tokens, certificates and accounts carry no prefix that marks them as the
-cluster's. Suppose that a replica was removed from the cluster before any such entry was
-added. That replica cannot know that such entries exist, so it refuses them as unknown.
+Certificates, accounts and imported tokens carry no prefix that shows that the cluster
+stores them. Suppose that a replica was removed from the cluster before the first entry
+without a prefix was added. That replica cannot know that entries without a prefix
+exist, so it refuses them as unknown.
 """
 
 import asyncio
@@ -139,8 +140,8 @@ class ClusterTokens(Listener):
         self._renew_gate()
 
     def _index_accounts(self) -> None:
-        # An index that finds the identities of all entries that match an account. It
-        # includes removed entries.
+        # An index that, given an account, finds the identities of all token entries
+        # that match it. The index includes removed entries.
         self.accounts = AccountIndex[str]()
         # Maps each identity in ``accounts`` to its issuer.
         self._indexed: dict[str, str] = {}

@@ -29,9 +29,9 @@ from registry.support.names.remote_names import (
 MAX_PER_SECOND = 1_000_000
 # Scanners for leaked secrets find tokens by this prefix.
 TOKEN_PREFIX = "srt_"
-# The prefix of tokens made for the key-value store. If such a token is unknown, a
-# replica must refuse the request. The replica must not simply treat the client as
-# having no permissions for that store.
+# The prefix of tokens made for the key-value store. If a token with this prefix is
+# unknown, a replica must refuse the request, instead of simply treating the client as
+# one without permissions for that store.
 KEYS_PREFIX = f"{TOKEN_PREFIX}keys_"
 # The prefix of tokens that the cluster stores. If such a token is unknown, the replica
 # may not have applied it yet.
@@ -183,9 +183,9 @@ def grant_for(
     """Return what a valid entry permits."""
     by_discover = EVERY in of.discover and not (has_backup_entry or of.accounts)
     report = of.discover if of.report is None else of.report
-    # Reports can eject instances. So if an entry matches any subject, any group or many
-    # namespaces, its default for ``report`` keeps only the patterns that are confined
-    # to the account's own namespace.
+    # Reports of calls can eject instances. So the default for ``report`` is narrowed if
+    # an entry matches any subject, any group or many namespaces. The default then has
+    # only the patterns that are confined to the account's own namespace.
     if of.report is None and of.is_for_strangers:
         report = tuple(filter(accounts.is_confined, report))
     services = {

@@ -201,8 +201,8 @@ class Gate:
     def _refuse(
         self, caller: ConnectionPeer, header: str | None, token: str, file: Tokens
     ) -> NoReturn:
-        # Accounts are not looked up here. An account's JWT has not been verified at
-        # this point, so the error must not name the account.
+        # Do not look up accounts here. A JWT has not been verified at this point, so
+        # the error must not name the JWT's account.
         for one in _identities(caller, token):
             if self.cluster is not None and (ended := self.cluster.why_ended(one)):
                 refusal = UnknownToken(str(ended))
@@ -246,8 +246,9 @@ class Gate:
         """Say why a refused token is no longer valid; None if it is not recognized.
 
         The cluster keeps tombstones of its own tokens. The tokens file keeps none, so
-        after a restart the names of its removed entries are unknown. Such an entry is
-        still recognized, because the Raft log records when it was last used.
+        after a restart this replica does not know the names of entries that were
+        removed from the file. It still recognizes their tokens, because the Raft log
+        records when each token was last used.
         """
         token, cluster = token_of(authorization or ""), self.cluster
         if cluster is None or self.tokens is None:

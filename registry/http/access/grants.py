@@ -32,7 +32,8 @@ class Permission(StrEnum):
     LINK = "link"
     # Read keys, and see all sessions.
     READ_KEYS = "read_keys"
-    # Write and lock keys, and have sessions. It includes reading those keys.
+    # Write and lock keys, and hold sessions. This permission includes reading the same
+    # keys.
     WRITE_KEYS = "write_keys"
     # Download snapshots, which hold all services, the secrets of their checks, and all
     # keys.

@@ -60,7 +60,7 @@ def _broken_rule(pattern: str, *, has_placeholders: bool) -> str:
 def unconfined(
     read: Sequence[str], write: Sequence[str]
 ) -> list[tuple[Permission, str]]:
-    """Return the patterns that would let a namespace access another's keys.
+    """Return the patterns that would expose one namespace's keys to another.
 
     A pattern may let all namespaces read common keys, such as ``config/application/*``.
     But such a pattern must not cover a folder in which the same token entry gives each

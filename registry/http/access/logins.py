@@ -81,8 +81,8 @@ class KeySet:
     keys: list[Key] = field(default_factory=list)
     # The ids of unknown signing keys that have appeared in tokens since the last fetch.
     wanted: set[str] = field(default_factory=set)
-    # The value of ``wanted`` when the last fetch began. If one of these signing keys is
-    # still unknown, a token that names it is refused as invalid.
+    # The value of ``wanted`` when the last fetch began. If the fetch did not find one
+    # of these signing keys, a token signed with that key is refused as invalid.
     looked_for: set[str] = field(default_factory=set)
 
 
@@ -136,7 +136,7 @@ class Logins:
         self.key_sets: defaultdict[KeySource, KeySet] = defaultdict(KeySet)
         # Maps each issuer's name to the source that last supplied its signing keys.
         self.last_sources: dict[str, KeySource] = {}
-        # Set when a key id is added to a `KeySet.wanted`.
+        # This event is set when the id of a signing key is added to a `KeySet.wanted`.
         self.wants_keys = asyncio.Event()
         self._tokens: Tokens | None = None
         self._generation = 0
@@ -153,7 +153,8 @@ class Logins:
 
         If the configured source changes, the former source stays valid until the new
         one has supplied keys. So a typo in an address locks no client out. An issuer
-        with a different name or `iss` counts as a new issuer, and inherits nothing.
+        whose name or `iss` has changed counts as a new issuer, and inherits no signing
+        keys.
         """
         former = self.last_sources.get(issuer.name)
         if former is None or self.key_sets[issuer.source].keys:
@@ -210,7 +211,8 @@ class Logins:
     def former(self, token: str, tokens: Tokens, now_s: float) -> FormerToken | None:
         """Say why a correctly signed token is no longer valid.
 
-        Returns None if this replica knows of no entry that has matched the token.
+        Returns None if this replica does not know of any entry that the token used to
+        match.
         """
         if (login := self._logins.get(digest_of(token))) is None:
             return None
@@ -252,7 +254,7 @@ class Logins:
         return [issuer.name for issuer in named or issuers], account
 
     def _may_be_issuer(self, issuer: Issuer, url: object) -> bool:
-        """True if the issuer's `iss` claim is ``url``, or is not known yet."""
+        """True if ``url`` equals the issuer's `iss` claim, or that claim is unknown."""
         return (issuer.url or self.keys_of(issuer).url) in ("", url)
 
     def _accepting(self, token: str, login: _Login, tokens: Tokens) -> list[Issuer]:
@@ -310,8 +312,8 @@ class Logins:
     ) -> Grant:
         account, first = Account.of(subject), issuers[0]
         # A `_Login` does not cache the groups, as that would make it too large. So
-        # parse the claims again here. Skip that for pods: they have no groups, and
-        # thousands of them reach this code after each change of the tokens.
+        # parse the claims again here. Skip the parsing for pods: they have no groups,
+        # and thousands of pods reach this code whenever the token entries change.
         is_pod = account.namespace and not first.naming_claim
         claims = {} if is_pod else _claims_in(token)
         account = account._replace(groups=people.groups_in(claims, issuers))

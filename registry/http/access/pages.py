@@ -1,8 +1,8 @@
 """CSRF protection: only the registry's own web page may write or read secrets.
 
 A browser sends requests on behalf of any page, from inside the user's network and with
-the user's credentials, such as a client certificate. It also adds headers that identify
-the page, and that no page can change:
+the user's credentials, such as a client certificate. The browser also adds headers that
+identify the page. No page can change these headers:
 
 - ``Origin``, with each write: the scheme, host and port of the page, or ``null``.
 - ``Sec-Fetch-Site``, only over https or to localhost: how the page's origin and ours
@@ -77,10 +77,10 @@ def is_by_browser(headers: Container[str]) -> bool:
 def may_be_browser(headers: Mapping[str, str]) -> bool:
     """Like ``is_by_browser``, but also True for a read by a headless Chromium.
 
-    That browser sends no ``Accept-Language``. It is recognized by its ``User-Agent``
-    and ``Accept-Encoding`` instead, since a web page can neither change ``User-Agent``
-    nor remove ``Accept-Encoding``. The user agents of other browsers are not checked,
-    because ordinary programs copy them.
+    Headless Chromium sends no ``Accept-Language``. That browser is recognized by its
+    ``User-Agent`` and ``Accept-Encoding`` instead, since a web page can neither change
+    ``User-Agent`` nor remove ``Accept-Encoding``. The user agents of other browsers are
+    not checked, because ordinary programs copy them.
     """
     return is_by_browser(headers) or (
         "HeadlessChrome/" in headers.get("user-agent", "")

@@ -123,7 +123,7 @@ class Tokens:
     by_digest: Mapping[bytes, Grant]
     # The grants by a DNS name or URI in the client's certificate.
     by_certificate: Mapping[str, Grant]
-    # If False, every client that may discover all services gets snapshots.
+    # If False, every client that may discover all services may also download snapshots.
     has_backup_entry: bool
     by_account: tuple[AccountEntry, ...]
     grants_of_account: GrantsOfAccount
@@ -341,7 +341,7 @@ def _tables(text: str) -> dict[str, list[dict[str, object]]]:
 def convert[Table: (TokenEntry, Issuer)](
     written: Mapping[str, object], struct: type[Table]
 ) -> Table:
-    """Convert a table, and tolerate common misspellings. Raises ValueError."""
+    """Convert a TOML table, tolerating common misspellings. Raises ValueError."""
     fields: dict[str, object] = {}
     for name, value in written.items():
         meant = _FIELDS[struct].meant(name)
@@ -447,7 +447,8 @@ def digest_of(token: str) -> bytes:
 def files_in(folder: Path) -> list[Path]:
     """Return the files of tokens in a folder. Raises OSError.
 
-    Kubernetes and editors keep their own files under names that begin with a dot.
+    Files whose names begin with a dot are skipped, because Kubernetes and editors keep
+    their own files under such names.
     """
     files = (file for file in folder.iterdir() if file.suffix == ".toml")
     return sorted(file for file in files if not file.name.startswith("."))
@@ -486,8 +487,8 @@ def read_files(path: Path) -> tuple[dict[Path, str], Tokens]:
 
 
 def _text(content: bytes, prefix: str) -> str:
-    # A full disk can leave an empty file. Refuse it, so that the former tokens stay in
-    # use.
+    # A full disk can leave an empty file. Refuse an empty file, so that the former
+    # tokens stay in use.
     if not content.strip():
         purpose = "if it has no entries" if prefix else "to refuse every request"
         raise ValueError(f"{prefix}is empty; {purpose}, write a comment into it")

@@ -30,8 +30,8 @@ from registry.support.private_apis.request_handler import RequestHandler
 from registry.telemetry.counters import Counters
 
 MAX_LINE_BYTES = 8 * 1024
-# A write's request line may be this long if all bytes beyond MAX_LINE_BYTES belong to
-# an explanation in the query, such as a stack trace.
+# A write's request line may be this long, provided that it exceeds MAX_LINE_BYTES only
+# because of an explanation in the query, such as a stack trace.
 MAX_EXPLAINED_LINE_BYTES = 256 * 1024
 _EXPLANATION = re.compile(r"[?&](?:crashed|note|reason)=[^&]*")
 MAX_HEADERS = 64

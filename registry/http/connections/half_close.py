@@ -20,7 +20,7 @@ _RECORD_BYTES = 16 * 1024
 
 
 class DiscardingTransport(asyncio.Transport):
-    """Replaces a lost transport until its received requests are carried out."""
+    """Stands in for a lost transport until the received requests are carried out."""
 
     def __init__(
         self, lost: asyncio.Transport, protocol: asyncio.Protocol, peername: object
@@ -108,8 +108,8 @@ def allow_half_close(
     weak_end_input = WeakMethod(end_input)
 
     def on_close_notify() -> None:
-        # Stop reading, because a TCP FIN may follow, and that would also close the
-        # connection.
+        # Stop reading, because a TCP FIN may follow the close_notify, and reading the
+        # FIN would close the connection.
         tcp.pause_reading()
         # Defer the call: the loop has not yet delivered the data that it has decrypted.
         if (end := weak_end_input()) is not None:

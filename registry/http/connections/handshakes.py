@@ -5,9 +5,9 @@ replica out of service. But a probe can be recognized only by its request, which
 after the handshake. So a client that has sent a probe before is remembered as a prober,
 and gets a priority queue. Operators' commands also use that queue.
 
-Only a limited number of handshakes may be in progress. If those do not finish, the
-clients are giving up or are short of CPU themselves, and beginning more handshakes
-would only waste more work.
+Only a limited number of handshakes may be in progress. If those handshakes do not
+finish, their clients are giving up or are short of CPU themselves. Beginning more
+handshakes would only waste more work.
 """
 
 from collections.abc import Callable
@@ -22,9 +22,9 @@ from registry.support.outbound.client_tls import OPERATOR_ALPN
 RECORD_HEADER_BYTES = 5
 MAX_PROBERS = 256
 _OPERATOR = OPERATOR_ALPN.encode()
-# Only handshakes that began within the last LONG_WAIT_S count here. While this many of
-# them are unfinished, no new handshake begins. Older handshakes do not count, so
-# stalled clients can slow the queue down, but not stop it.
+# While this many handshakes are unfinished, no new handshake begins. Only the
+# handshakes that began within the last LONG_WAIT_S count. So stalled clients can slow
+# the queue down, but not stop it.
 MAX_UNFINISHED = 32
 
 # A client's address, and the record header of its ClientHello. A proxy's own health

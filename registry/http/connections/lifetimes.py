@@ -10,8 +10,8 @@ because each reconnect costs a handshake. That also spreads out the reconnects o
 clients that connected at the same time.
 
 Envoy counts the end of an xDS stream as a failure, and operators have alerts for that.
-So an xDS stream is ended only if a member was missing when the stream was opened,
-because its client then had fewer replicas to choose from.
+So an xDS stream is ended only if it was opened before the last missing member was back
+in use. The stream's client may then have had fewer replicas to choose from.
 """
 
 import asyncio
@@ -26,13 +26,13 @@ from registry.support.names.member_list import BUSY_HEADER
 from registry.telemetry.counters import Counters
 
 CHECK_EVERY_S = 1.0
-# Connections that are older than MAX_AGE_S are ended, but each check ends at most
-# AGED_SHARE of all connections. So if many clients connected at the same time, most of
-# them have reconnected after ten minutes.
+# Connections that are older than MAX_AGE_S are ended, but each call of ``check`` ends
+# at most AGED_SHARE of all connections. So if many clients connected at the same time,
+# most of them have reconnected after ten minutes.
 MAX_AGE_S, AGED_SHARE = 480.0, 1 / 120
-# In each check, a busy leader or read replica ends up to SHED_AT_ONCE further
-# connections that are older than BUSY_AGE_S. These limits keep the cost low if the
-# clients have no other replica to go to.
+# In each call of ``check``, a busy leader or read replica ends up to SHED_AT_ONCE
+# further connections that are older than BUSY_AGE_S. These limits keep the cost low if
+# the clients have no other replica to go to.
 BUSY_AGE_S, SHED_AT_ONCE = 60.0, 25
 # A replica counts as busy while its event loop uses at least BUSY_CORES of a core, as a
 # moving average. The newest measurement has a small weight, so that startup or a short

@@ -23,25 +23,25 @@ from registry.limits.budgets.holdings import Holdings
 from registry.limits.overload import Overload
 from registry.telemetry.counters import Counters
 
-# A connection is closed as stuck if its client has read nothing in this many checks in
-# a row. The checks are spread over the timeout ``stuck_s``.
+# A connection is closed as stuck if this many calls of ``is_stuck`` in a row find that
+# its client has read nothing. The calls are spread over the timeout ``stuck_s``.
 CHECKS_PER_LIMIT = 3
-# How many connections are checked per iteration of the event loop. Each check takes a
-# system call.
+# How many connections are tested for being stuck per iteration of the event loop. Each
+# test takes a system call.
 CHECKED_AT_ONCE = 200
 # Operators are warned when this share of the connections is in use.
 NEARLY_ALL = 0.9
 # How many connections beyond the limit are accepted for one response each. Without
-# them, the platform's health probe would fail while clients hold all connections. The
-# platform would then restart this replica, which would only move those clients to the
-# next replica.
+# these spare connections, the platform's health probe would fail while clients hold all
+# connections. The platform would then restart this replica, which would only move those
+# clients to the next replica.
 MAX_SPARE = 32
 SPARE_SHARE = 1 / 16
 # A user with at most this many connections never has one closed to make room for a new
 # connection.
 FEW_CONNECTIONS = 8
-# To make room, this many of a user's connections are compared, and the longest-idle one
-# is closed.
+# To make room, we look at this many of a user's connections, and close the one that has
+# been idle the longest.
 COMPARED = 32
 # Many connections serve only one request. Only those that last this long get an idle
 # timer, and count towards their user's share.
@@ -148,10 +148,10 @@ class Connection(asyncio.Protocol):
         )
 
     def is_stuck(self) -> bool:
-        """Check the client's progress; True if it read nothing for a few checks.
+        """True if the client has read nothing during the last few calls of this method.
 
-        This counts checks instead of seconds, so that a replica that was paused does
-        not disconnect its clients when it resumes. Acknowledged bytes also count as
+        It counts calls instead of seconds, so that a replica that was paused does not
+        disconnect its clients when it resumes. Acknowledged bytes also count as
         progress. The number of unsent bytes alone may stay the same while the client
         reads, because a long response refills the buffer as soon as there is room.
         """
@@ -270,9 +270,9 @@ class Connections:
         """
         beyond = len(self._open) + len(self._pending) - self._max_connections
         # A closed connection still counts for a few iterations of the event loop, so
-        # the count can exceed the limit. Pending handshakes have no user yet. To make
-        # room for them, we close a connection only if its user's connection count
-        # exceeds half the number of pending handshakes.
+        # the count can exceed the limit. Pending handshakes have no user yet. So, to
+        # make room, we close a user's connection only if that user has more than half
+        # as many connections as there are pending handshakes.
         is_spare = beyond >= MAX_SPARE or (
             beyond >= 0 and not self._close_one(len(self._pending) // 2)
         )
@@ -315,7 +315,7 @@ class Connections:
     def shed(self, fitting: int) -> Iterator[None]:
         """Close the heaviest users' connections, down to a total of ``fitting``.
 
-        Yields after each connection, so that the caller can pause.
+        Yields after each connection, so that the calling code can pause.
         """
         self._fitting = max(1, fitting)
         for _ in range(len(self._open) - fitting):
@@ -402,7 +402,7 @@ class Connections:
     def begin_stop(self, *, stuck_s: float) -> None:
         """Close idle and pending connections, and set a shorter ``stuck_s``.
 
-        That is the timeout for clients that read nothing.
+        ``stuck_s`` is the timeout for clients that read nothing.
         """
         self._is_stopping, self._stuck_s = True, stuck_s
         self.watch()

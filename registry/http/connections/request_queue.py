@@ -3,8 +3,9 @@
 Each priority's share of the event loop decides the order in which clients notice an
 overload: listings are refused first, then registrations. Discovery and heartbeats only
 become slower. The fast path answers within microseconds and has a queue of its own
-(`fast/fast_path.py`). Its requests with a priority other than ``FIRST``, such as
-registrations, also use the queues here. Small picks and reports are exempt.
+(`fast/fast_path.py`). But if a fast-path request has a priority other than ``FIRST``,
+as a registration does, it also passes through the queues here. The exceptions are small
+picks and small reports.
 """
 
 from collections.abc import Awaitable, Mapping

@@ -74,7 +74,7 @@ def is_broken(transport: asyncio.BaseTransport) -> bool:
 
 
 def has_hung_up(transport: asyncio.BaseTransport) -> bool:
-    """Like ``is_broken``, but also detect a close that follows unread bytes.
+    """Like ``is_broken``, but detect a close even if unread bytes precede it.
 
     That extra detection works only on Linux.
     """
@@ -86,7 +86,7 @@ def has_hung_up(transport: asyncio.BaseTransport) -> bool:
 
 
 def limit_unsent(transport: asyncio.BaseTransport, most_bytes: int) -> None:
-    """Keep the kernel's buffer short, so that writes show a slow reader's progress."""
+    """Keep the kernel's send buffer short, so that we see a slow reader's progress."""
     own = transport.get_extra_info("socket")
     with suppress(AttributeError, OSError, ValueError):
         own.setsockopt(socket.IPPROTO_TCP, _NOTSENT_LOWAT, most_bytes)

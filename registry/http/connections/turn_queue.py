@@ -105,9 +105,9 @@ class TurnQueue:
         self._schedule()
         return waiter
 
-    # ``renew`` and ``call`` are for work so short that scheduling a callback in each
-    # loop iteration would be a measurable overhead. Such work subtracts its own cost
-    # from ``room``.
+    # ``renew`` and ``call`` are meant for very short pieces of work, for which
+    # scheduling a callback in each loop iteration would be a measurable overhead. Each
+    # of these pieces subtracts its own cost from ``room``.
 
     def renew(self) -> bool:
         """Refill ``room`` and return True, unless a refill is already scheduled.

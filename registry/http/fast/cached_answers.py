@@ -38,17 +38,17 @@ from registry.http.fast.routes import FastRoute
 from registry.http.request import Asked, Head, Sent, seen_in
 from registry.limits.budgets.cache import Cache
 
-# How often to check whether the current period (see the module's docstring) has ended.
-# The check also runs when the period is expected to end. The check needs the view of
-# the cluster, which is costly. Only the responses that run the check are timed for the
-# latency metrics.
+# How often to test whether the current period (see the module's docstring) has ended.
+# The test also runs when the period is expected to end. It needs the view of the
+# cluster, which is costly to build. The latency metrics sample only the responses
+# during which this test runs.
 CHECK_EVERY_S = 0.05
 # The time that it takes to send one cached response. The fast path's budget is counted
 # in this unit, so rendering time is divided by this value and charged to that budget.
 ANSWER_S = 0.000_02
 # One response header gives the time since the last contact with the leader, in steps of
-# this size. Responses need a staleness warning from a certain age on, and that age is a
-# multiple of this step.
+# this size. Once that time reaches a threshold, responses need a staleness warning. The
+# threshold is a multiple of this step.
 CONTACT_STEP_MS = 200
 # The size limits of the caches of requests and of responses. The oldest entries are
 # evicted first. The next request for an evicted entry runs its handler again. A
@@ -66,9 +66,9 @@ READ_BYTES, ANSWER_BYTES = 800, 2_500
 # The estimated memory of a ``Source`` per byte of the request target. A target can be
 # long: it may name a thousand tags.
 TARGET_COST = 10
-# The memory limit for the fully joined responses of one period (see the module's
-# docstring), and the extra bytes that each response counts towards that limit. The
-# extra bytes keep these responses few, so that freeing them at the end of a period
+# The memory limit for the responses that are kept fully joined during one period (see
+# the module's docstring). Each of these responses counts as its size plus WHOLE_BYTES.
+# That surcharge keeps their number low, so that freeing them at the end of a period
 # causes no latency spike.
 MAX_WHOLE_BYTES, WHOLE_BYTES = 16 * 1024 * 1024, 16 * 1024
 # Added to the cache key of a read with a barrier, so that only ``answer_after`` finds
@@ -344,8 +344,8 @@ class CachedAnswers:
         if headers != answer.headers:
             answer.headers, answer.etag = headers, dict(headers).get("ETag")
         if version != answer.version:
-            # After this change the service may have no instances. So each caller's next
-            # lookup must be recorded again.
+            # The new version may show a service without instances. So each caller's
+            # next lookup must be recorded again.
             while answer.noted:
                 answer.noted.pop().noted.clear()
         answer.version, answer.whole = version, b""

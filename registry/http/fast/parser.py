@@ -20,7 +20,8 @@ from registry.http.request import Head, Sent
 from registry.limits.budgets.memory_budget import CACHES, Evictable
 from registry.support.names.member_list import MEMBERS_HEADER
 
-# These stay below aiohttp's limits for one line, and for the number of headers.
+# MAX_HEAD_BYTES stays below aiohttp's limit for one line. MAX_HEADERS and MAX_TRACING
+# together stay below aiohttp's limit on the number of headers.
 MAX_HEAD_BYTES = 8 * 1024 - 2
 MAX_HEADERS, MAX_TRACING = 46, 16
 # When the caches of parsed headers and requests exceed this size, they are cleared.
@@ -45,7 +46,7 @@ _NEED_AIOHTTP = frozenset(
 )
 # Java's clients repeat the headers in _LISTS. In each request, they also offer an
 # upgrade to a protocol in _IGNORED_UPGRADES. A server may ignore such an offer (RFC
-# 9110, 7.8), and aiohttp does.
+# 9110, 7.8), and aiohttp ignores it.
 _LISTS = ("accept-encoding", "connection")
 _IGNORED_UPGRADES = ("h2c", "TLS/1.2")
 # Wrappers of Go's client, such as Terraform's provider for Consul, send these headers
@@ -239,8 +240,8 @@ class Borders:
                 continue
             self._follow(data[followed:last])
             name, followed = found[1].decode().lower(), last
-            # Hide this header from httptools, which would stop parsing at an upgrade.
-            # aiohttp does not stop.
+            # Hide the Upgrade header from httptools, which would stop parsing there.
+            # aiohttp does not stop at that header.
             if name == "upgrade":
                 self._follow(b"_")
                 followed += 1

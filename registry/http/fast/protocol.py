@@ -419,9 +419,9 @@ class FastProtocol(Connection):
     def _handle_loss(self, exc: Exception | None = None) -> None:
         """Clean up after a lost connection.
 
-        While the call to this method waits in the queue, it keeps the connection's TLS
-        buffers alive. These buffers are slow to free, and in this way the queue also
-        paces their freeing.
+        This method is called from the fast path's queue. The queued call keeps the
+        connection's TLS buffers alive until it runs. So the queue also paces the
+        freeing of these buffers, which is slow.
         """
         if self._aiohttp is not None:
             self._aiohttp.connection_lost(exc)

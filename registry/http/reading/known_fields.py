@@ -71,8 +71,8 @@ class KnownFields:
                 if nearest is not None:
                     unknown[name[:MAX_SHOWN_CHARS]] = nearest
         for shown, nearest in unknown.items():
-            # If the client also sent the similar field, the unknown name is not a typo
-            # for it.
+            # If the client also sent the known field ``nearest``, the unknown name is
+            # not a typo for that field.
             if fields.get(nearest) is None:
                 warn(f"{path}{shown} is unknown: did you mean {path}{nearest}?")
         return fields, respelled
@@ -89,8 +89,8 @@ def parse_leniently[Parsed](
 
     A respelled field is one that was sent under another name than the documented one.
     ``respelled`` maps the documented names to the names that were sent. Earlier
-    versions ignored such fields, so an invalid value must not fail a request that they
-    accepted.
+    versions ignored respelled fields, and so accepted the request. An invalid value in
+    one of these fields must not fail the request now.
     """
     while True:
         try:

@@ -24,8 +24,8 @@ BODY = web.RequestKey("body", bytes)
 # protocol uses other field names for these values.
 SUBJECT = web.RequestKey("subject", dict[str, str])
 
-# Used only to recognize other spellings of these fields. Reports of calls send the
-# service's name as ``service``.
+# This table is used only to recognize other spellings of the fields that it lists.
+# Reports of calls send the service's name as ``service``.
 _SUBJECT = KnownFields(
     (
         Field("name", STRING, aliases=("service",)),

@@ -11,9 +11,9 @@ shifts this balance.
 
 1. Caches are evicted first, beginning with the largest.
 2. Traffic metrics are evicted once the caches are down to their minimum share. The
-   metrics of ended services go first. These are also evicted whenever all traffic
-   metrics together exceed ``ENDED_SHARE``. Otherwise many short jobs would crowd the
-   caches out.
+   metrics of ended services go first. The metrics of ended services are also evicted
+   whenever all traffic metrics together exceed ``ENDED_SHARE``. Otherwise many short
+   jobs would crowd the caches out.
 3. Entries that a request is using, and the traffic metrics of a running release, are
    never evicted. But once nothing is free, a cache refuses new entries above
    ``LARGE_BYTES``.
@@ -33,10 +33,10 @@ USABLE_SHARE = 0.9
 # the alert does not flap.
 RELIEF_SHARE = 0.02
 ENDED_SHARE = 1 / 16
-# A process keeps much of the memory that it frees, and reuses that memory, so more is
-# free than its size suggests. Therefore caches and traffic metrics each get LEAST_SHARE
-# of the memory limit, even if less memory seems to be free. While memory is low, they
-# each get LAST_SHARE.
+# A process keeps much of the memory that it frees, and reuses it later. So more memory
+# is available than the size of the process suggests. Therefore caches and traffic
+# metrics each get LEAST_SHARE of the memory limit, even if less memory seems to be
+# free. While memory is low, they each get LAST_SHARE.
 LEAST_SHARE, LAST_SHARE = 1 / 32, 1 / 64
 # The entries to evict in one step, which takes under a millisecond.
 EVICTED_AT_ONCE = 20
@@ -99,7 +99,11 @@ CACHES: WeakSet[Evictable] = WeakSet()
 
 
 class MemoryBudget:
-    """Decides what to evict. The caller measures the process, and paces the steps."""
+    """Decides what to evict.
+
+    The calling code measures the size of the process, and paces the steps of an
+    eviction.
+    """
 
     def __init__(
         self,
@@ -168,7 +172,7 @@ class MemoryBudget:
             yield
 
     def _shrink_figures(self, to_bytes: float, up_to: Worth) -> Iterator[None]:
-        """Evict traffic metrics with a worth of at most ``up_to``, in steps.
+        """Evict traffic metrics whose ``Worth`` is at most ``up_to``, in steps.
 
         If a pass finds too little to evict, the next pass runs only after the traffic
         metrics have grown.

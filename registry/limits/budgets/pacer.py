@@ -16,7 +16,8 @@ steps, and waits in its lane once the budget is used up:
 
 A turn can exceed the budget by one step of a job, plus the grace times of the jobs that
 begin in that turn. The budget is measured in elapsed time, so other callbacks can also
-use it up. In the turn in which the last waiting job ends, a second budget may begin.
+use it up. When the last waiting job ends, a second budget may begin within the same
+turn.
 """
 
 import asyncio

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 
 from registry.state.keys.store import common_prefix
 
-# The names under a prefix are grouped by the part that follows the prefix. They form
-# one family if none of these groups weighs at least this fraction of all the groups
-# together.
+# The names under a prefix are grouped by the part that follows the prefix. All these
+# names form one family unless one of the groups has at least this fraction of the
+# groups' total weight.
 STANDS_OUT = 0.1
 # A name is split into at most this many parts; the last part holds the rest.
 MAX_PARTS = 12

@@ -28,7 +28,7 @@ class Charges:
 
     @property
     def given(self) -> float:
-        """An upper bound on the reserve that this replica granted and users hold."""
+        """An upper bound on what this replica's users still hold of the reserve."""
         return self._settled_sum + self._recent_sum
 
     def add(self, user: str, amount: int) -> None:

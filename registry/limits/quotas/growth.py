@@ -23,12 +23,14 @@ from registry.limits.quotas.shared_limits import SAMPLE_SIZE, Measure, Sample, T
 from registry.ports import Clock
 
 # The usage is divided into TOP_LEVEL levels, each 5 % of the limit. Usage beyond the
-# limit stays in the top level, so that light users who fill the reserve never hide a
-# leak's growth. Growth is measured over the last LEVELS_BACK levels.
+# limit still counts as the top level. So light users that fill the reserve above the
+# limit cannot hide a leak's growth. Growth is measured over the last LEVELS_BACK
+# levels.
 TOP_LEVEL = 20
 LEVELS_BACK = 2
-# A mark is a sample of the usage. No marks are taken below this level, because they
-# would matter only for a leak that passes several levels between two checks.
+# A mark is a sample of the usage. No marks are taken below this level. Lower marks
+# would matter only for a leak that passes several levels between two measurements of
+# the usage.
 LOWEST_MARKED = 10
 # While the usage stays at one level, the mark of that level is renewed at this
 # interval. If the usage dips for less than this interval, as in a rollout that stops
@@ -36,7 +38,8 @@ LOWEST_MARKED = 10
 STEADY_S = 600.0
 # When names are grouped into families, new names get NEW_FACTOR times the weight of old
 # names, so that a small leak stands out. At least the newest LEAST_NAMES names get this
-# factor. If fewer names got it, each of them would stand out as a family of its own.
+# factor. If fewer names got the factor, each of those names would stand out as a family
+# of its own.
 NEW_FACTOR, LEAST_NAMES = 5, 20
 
 

@@ -2,9 +2,9 @@
 
     | program, log, connections, caches | quota: state, then the past | reserve |
 
-The process's size cannot be used for the quota: it hardly shrinks after a leak is
-removed. The constants were measured on a leader, and rounded up; see "Method" in
-docs/operations/sizing.md.
+The quota cannot be based on the size of the process, because that size hardly shrinks
+after a leak is removed. The constants were measured on a leader, and rounded up; see
+"Method" in docs/operations/sizing.md.
 
 "The past" means historical records, such as tombstones and histories. They do not count
 towards the quota, as no client can remove them. They may use most of the quota that the
@@ -125,7 +125,7 @@ def past_bytes(catalog: Catalog) -> dict[Past, int]:
 
 
 def room_for_past_bytes(quota: int, used_bytes: int) -> int:
-    """Return the memory left for historical records by a state of ``used_bytes``.
+    """Return the memory for historical records if the state takes ``used_bytes``.
 
     A tenth of the unused quota stays free, because records that are replaced all the
     time fragment the heap. If historical records could use all of the unused quota,

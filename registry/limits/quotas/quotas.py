@@ -4,7 +4,8 @@ The catalog does not store who wrote a registration or a key, so it cannot say h
 each user holds. Instead, once a limit is reached, each write gets a weight, and the
 heaviest writes are refused first. The weight is the sum of two shares:
 
-1. The share of the latest growth caused by names similar to this one (`growth.py`).
+1. The share of the latest growth that comes from names similar to the written name
+   (`growth.py`).
 2. The share of the reserve that the write's user has taken (`charges.py`). This stops a
    user that writes many unrelated names.
 
@@ -33,8 +34,8 @@ from registry.wire.limits import LEAK_SHARE, LimitUse
 
 CENSUS_EACH_S = 5.0
 # A write's weight is compared with the weight of the heaviest write, or with this value
-# if that is higher. Without this minimum, if no family of names stands out, the first
-# user of the reserve would be the heaviest, and be refused.
+# if that is higher. This minimum matters if no family of names stands out. Without it,
+# the first user of the reserve would then be the heaviest, and be refused.
 LEAST_HEAVIEST_SHARE = 0.25
 _MAX_SHOWN_CHARS = 100
 _ORDER = (
@@ -47,7 +48,7 @@ TIGHT_SHARE = 0.7
 # The estimated memory that a command adds to the state is RECORD_BYTES, plus
 # PER_LOGGED_BYTE for each byte that the command takes in the log.
 RECORD_BYTES, PER_LOGGED_BYTE = 1_000, 4
-# Until this share of the reserve is used, any user may replace an entry, or write again
+# Until this share of the reserve is used, any user may replace an entry, or re-create
 # an entry that existed before.
 RETURNS_SHARE = 0.75
 # The state can be far beyond the limit through no fault of this replica, if the state

@@ -34,9 +34,8 @@ class Guard:
                 raise error
 
     async def _look_at(self, number: int) -> None:
-        # Open a new connection for each check. Behind a load balancer, each new
-        # connection may reach a different replica, so all replicas get checked over
-        # time.
+        # Open a new connection each time. Behind a load balancer, each new connection
+        # may reach a different replica, so all replicas are examined over time.
         connection, url = Connection(self._target, number), self._target.urls[number]
         try:
             async with asyncio.timeout(TIMEOUT_S):

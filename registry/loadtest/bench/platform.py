@@ -91,8 +91,8 @@ class Platform:
             await deregister(connection, instance.id)
 
         self.is_stopping = True
-        # Close only a few connections at a time. Thousands that close together could
-        # cause a Raft election.
+        # Close only a few connections at a time. If thousands closed together, they
+        # could cause a Raft election.
         left = await remove_all(self.target, self.instances, remove)
         if self._server is not None:
             self._server.close()
@@ -170,8 +170,8 @@ class _Instance:
             if series is not Series.LOOKUPS:
                 # A replica may delay its response to a write. A real client would not
                 # queue a lookup behind that write, but would open another connection.
-                # So if a request has to wait for an earlier write, that wait does not
-                # count as latency.
+                # So the time that a request spends waiting for an earlier write does
+                # not count as latency.
                 free_s = time.monotonic()
 
     async def _timed(

@@ -26,8 +26,8 @@ from registry.wire.cluster import Cluster
 
 # LEAST_ADDED and MOST_ADDED bound the number of instances that are started per second.
 # That number is also capped at the larger of FEW and a tenth of the current instances.
-# So the load cannot grow much between two checks by the ``Guard``, which runs once a
-# second.
+# So the load cannot grow much between two runs of the ``Guard``, which examines the
+# cluster once a second.
 LEAST_ADDED, FEW, MOST_ADDED = 5, 50, 300
 # The ramp-up rate is halved if the p90 latency of registrations exceeds this value.
 QUICK_START_MS = 200.0

@@ -22,8 +22,8 @@ class Series(StrEnum):
     EVENTS = "events"
     # How late a health check is, compared with its interval.
     CHECKS = "checks"
-    # DELAY is how long the generator itself waited for a CPU. CPU is each generator
-    # process's usage, in percent of a core.
+    # DELAY is how long the generator itself waited for a core. The series CPU is each
+    # generator process's usage, in percent of a core.
     DELAY = "delay"
     CPU = "cpu"
 

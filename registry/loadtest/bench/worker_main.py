@@ -66,8 +66,8 @@ class _DelayMeter:
 
     def look(self) -> None:
         # After this process was paused, record a delay for every timer tick that it
-        # missed. That makes the delays comparable with the latencies, because a pause
-        # also adds one latency for each request that it delays.
+        # missed. That makes the delays comparable with the latencies, because one pause
+        # also produces many high latencies: one for each request that it delays.
         while (late_s := time.monotonic() - self._due_s) >= 0:
             self._platform.tally.record(Series.DELAY, 1_000 * late_s)
             self._due_s += LOOK_S

@@ -1,9 +1,9 @@
 """Detects when a fault begins and ends, and records its effects on clients. No I/O.
 
 A fault begins with the first sign of trouble, such as a new leader or a replica that
-does not respond. It ends when all replicas are back. That means that there was no new
-sign of trouble for some time, and that each replica has applied everything that was
-written up to the last sign.
+does not respond. It ends when all replicas are back. The replicas count as back once
+there has been no new sign of trouble for some time, and each replica has applied
+everything that was written up to the last sign.
 """
 
 from collections import deque
@@ -97,8 +97,8 @@ class Faults:
         if status.leader and status.term >= self.status.term:
             self.status = status
         if sign := sign_in(status):
-            # This replica has just returned, and has not heard from the others yet. So
-            # do not report the others as away.
+            # The reporting replica was away and has just returned, so it has not heard
+            # from the others yet. Do not report the others as away.
             if status.node_id in self._away:
                 sign = f"{status.node_id} was away"
             elif 2 * len(away := _away_in(status)) < len(status.members):

@@ -36,8 +36,8 @@ class Writes:
         # sent, oldest first.
         self.present: dict[int, float] = {}
         self._unknown: set[int] = set()
-        # The writes that a read has missed, by number and kind. The value is True if
-        # the latest read missed the write, too.
+        # The writes that any read has missed, by number and kind. The value is True if
+        # the most recent read also missed the write.
         self._missed: dict[tuple[int, str], bool] = {}
         self.acknowledged = self.reads = 0
 

@@ -45,7 +45,7 @@ LastRenewals = tuple[tuple[str, int], ...]
 
 
 def is_intact(catalog: Catalog, tie: Tie) -> bool:
-    """True while ``tie``, a session's registration or check, is healthy."""
+    """True while the registration or check that a session is tied to is healthy."""
     if tie.listed_in:
         return catalog.lists(tie.listed_in, tie.service_id)
     lease = catalog.lease(tie.service_id)

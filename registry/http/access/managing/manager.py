@@ -5,7 +5,8 @@
 
 The first step checks that every member's tokens file allows cluster tokens. A leaked
 secret is revoked by a removal, or by a rotation without an overlap. So these two
-operations skip the first step, and work whatever the members' tokens files contain.
+operations skip the first step, and do not depend on what the members' tokens files
+contain.
 """
 
 import asyncio
@@ -54,8 +55,8 @@ from registry.wire.versions import feature_is_off
 
 MAX_TRIES = 5
 MAX_AUTHOR_CHARS = 200
-# When tokens are imported or expired tokens are removed, this many token names are
-# written concurrently.
+# How many token names are written concurrently during an import, or during the removal
+# of expired tokens.
 AT_ONCE = 100
 
 

@@ -21,8 +21,8 @@ from registry.wire.tokens import Token, TokenList
 # take to answer a query.
 APPLY_S, ANSWER_S = 1.0, 1.5
 MAX_NAMES = 10
-# The size limit of one page of the token list. The entry that exceeds the limit is the
-# page's last.
+# The size limit of one page of the token list. The page ends after the entry with which
+# it exceeds this size.
 MAX_PAGE_BYTES = 128 * 1024
 _CONFIRM, _LIST = "tokens.confirm", "tokens.list"
 
@@ -53,8 +53,8 @@ class Confirmation(Struct):
     has_applied: bool
     has_file: bool
     allows_cluster_tokens: bool
-    # The write affects certain entries. If the member's tokens file also admits the
-    # clients of those entries, these are their token names in that file.
+    # The names of the tokens in the member's tokens file that admit the same clients as
+    # the entries that the write affects.
     names: list[str]
 
 
@@ -99,7 +99,7 @@ class TokenSurvey:
         return await self._ask(_CONFIRM, (index, concerned), Confirmation)
 
     async def admitting_in_cluster(self, removed: Concerned) -> list[str]:
-        """Return names of cluster tokens that still admit the removed accounts."""
+        """Name the cluster tokens that still admit the removed entries' accounts."""
         assert self._gate.cluster is not None
         entries = await self._entries(removed)
         names = await self._covering(entries, self._gate.cluster.grants_of_account)
@@ -195,8 +195,8 @@ class TokenSurvey:
     ) -> set[str]:
         """Return the names of the tokens that also match these entries' accounts.
 
-        A token counts only if it matches every account that one of an entry's patterns
-        matches.
+        A token counts only if it fully covers one of an entry's patterns, that is, if
+        it matches every account that the pattern matches.
         """
         names: set[str] = set()
         async for entry in self._lane.paced(entries):
