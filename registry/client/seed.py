@@ -15,7 +15,7 @@ DEFAULT_URL = "http://service-registry:8100"
 
 
 class ServiceRegistryClient:
-    """Registers one service. The caller sends the heartbeats.
+    """Registers one service. Your code must send the heartbeats.
 
     >>> registry = ServiceRegistryClient(URLS)
     >>> service_id = registry.register("my-service", "my-service", 8500)
@@ -49,7 +49,10 @@ class ServiceRegistryClient:
         )
 
     def heartbeat(self) -> None:
-        """Send a heartbeat, or register again if the registry lost the service."""
+        """Send a heartbeat.
+
+        Register again if the registry has lost the registration.
+        """
         if self.service_id is None:
             return
         try:

@@ -30,7 +30,8 @@ from dataclasses import dataclass
 from types import FrameType
 
 Leave = Callable[[], Awaitable[None]]
-# Registrations and locks get this much extra time to end.
+# After SIGTERM, registrations and locks get this much time to end, on top of their own
+# time limits.
 EXTRA_S = 1.0
 _LOOPS = ("asyncio", "uvloop")
 
@@ -77,8 +78,8 @@ class Departures:
         """Call ``leave`` on its loop if SIGTERM arrives during the ``with`` block.
 
         Yields True if SIGTERM has already arrived, and other registrations are ending.
-        The caller must then not register, as the process would exit without calling
-        ``leave``.
+        The calling code must then not register, as the process would exit without
+        calling ``leave``.
 
         ``within_s`` is the longest that ``leave`` can take. This method has no effect
         outside the main thread, as only the main thread can handle signals.
@@ -101,8 +102,8 @@ class Departures:
     ) -> Iterator[None]:
         """Call ``stop`` to release a lock if SIGTERM is about to kill the process.
 
-        This applies during the ``with`` block. ``stop`` is called only after all
-        registrations have ended.
+        This applies only while the ``with`` block runs. ``stop`` is called only after
+        all registrations have ended.
         """
         self._forget_parent()
         if threading.current_thread() is threading.main_thread():

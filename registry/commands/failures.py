@@ -120,7 +120,10 @@ class Unavailable(CommandFailed):
 
 
 def all_silent(reasons: Mapping[str, str]) -> Unavailable:
-    """Make the error for a request that failed at all members for these reasons."""
+    """Make the error for a request that has failed at every member.
+
+    ``reasons`` maps each member's id to the reason of its failure.
+    """
     detail = silence_of(reasons.values()).value
     members: dict[str, list[str]] = {}
     for node_id, reason in reasons.items():

@@ -1,7 +1,8 @@
 """Cleans up environment values that come from env files or templates. Does no I/O.
 
-``docker --env-file`` and Kubernetes keep the quotes around a value. Like systemd, they
-also treat a trailing comment as part of the value, and do not expand variables.
+``docker --env-file`` and Kubernetes keep the quotes around a value. These two and
+systemd also treat a trailing comment as part of the value, and they do not expand
+variables.
 """
 
 import re
@@ -50,5 +51,8 @@ def refuse_placeholder(text: str) -> None:
 
 
 def is_quoted(text: str) -> bool:
-    """True if the text is in quotes. A secret's quotes may be part of the secret."""
+    """True if the text is in quotes.
+
+    If the text is a secret, the quotes may be part of the secret.
+    """
     return len(text) > 1 and _QUOTED.fullmatch(text) is not None

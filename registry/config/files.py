@@ -44,8 +44,8 @@ def read_text(path: Path) -> str:
 def read_password(path: str) -> str:
     """Return the password in a file. Raises OSError, ValueError.
 
-    If the file has several lines, they are joined into one password. A later check only
-    warns about that, because the replica must still start.
+    If the file has several lines, they are joined into one password. A later check
+    reports that, but only as a warning, because the replica must still start.
     """
     with Path(path).open("rb") as file:
         text = decode(file.read(MAX_PASSWORD_BYTES))

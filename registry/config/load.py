@@ -100,11 +100,12 @@ class _Reading:
     def take_alias(
         self, setting: Setting, raw: object, source: str, place: str, rival: str
     ) -> None:
-        """Store a value given under a setting's alias. Read the main name first.
+        """Store a value that was given under a setting's alias.
 
-        ``rival`` names a source of settings. If that source has given a value under the
-        main name, the alias must have the same value. Version 0.3.0 ignored aliases, so
-        an invalid value is only a warning.
+        Call this only after the setting's main name has been read. ``rival`` names a
+        source of settings. If that source has given a value under the main name, the
+        alias must have the same value. Version 0.3.0 ignored aliases, so an invalid
+        value is only a warning.
         """
         tried, name = _Reading(self.home), setting.name
         tried.take(setting, raw, source, place)
@@ -132,7 +133,8 @@ class _Reading:
         # several mistakes.
         reasons = error.args
         if setting.name in _ADDRESSES and f"{HIDDEN}@" in shown:
-            # Report only this reason, as the others may reveal part of the password.
+            # Report only NO_LOGIN, because the other reasons may reveal part of the
+            # password.
             reasons = (NO_LOGIN,)
         self.mistakes += [f"{place}{shown}: {reason}" for reason in reasons]
 
@@ -164,7 +166,8 @@ def _was_accepted(setting: Setting, text: str) -> bool:
 def _is_url(text: str, schemes: tuple[str, ...]) -> bool:
     """True for a URL with one of the schemes. May raise ValueError.
 
-    A URL with a login is refused, because messages would reveal the password.
+    A URL with a user or password is refused, because messages would reveal the
+    password.
     """
     url = urlsplit(text)
     has_place = bool(url.hostname) != (url.scheme == "file")
@@ -209,8 +212,8 @@ def load(
 def read_unchecked(environ: Mapping[str, str]) -> Config:
     """Return the settings of a replica in this environment and working directory.
 
-    Nothing is checked or completed: a missing or invalid setting gets its default. This
-    is for commands that want to reach that replica.
+    Nothing is validated or derived: a missing or invalid setting gets its default.
+    Commands use this function to find out how to reach that replica.
     """
     return _build(_read(environ, Path(), None))
 
@@ -253,7 +256,7 @@ def _read_file(reading: _Reading, base: Path, config_file: Path | None) -> None:
 def _entries(
     reading: _Reading, shown: str, tree: Mapping[str, object]
 ) -> Iterator[tuple[str, object]]:
-    """Yield the dotted keys of the file with their values."""
+    """Yield each dotted name in the configuration file, with its value."""
     for key, value in tree.items():
         section = section_of(key)
         if not section:
@@ -277,9 +280,9 @@ def _warn_of_unknown(reading: _Reading, shown: str, name: str) -> None:
 def _take_respelled(
     reading: _Reading, shown: str, name: str, setting: Setting, value: object
 ) -> None:
-    """Store the value of a file key that has another spelling than the usual one.
+    """Store a value whose name in the file is not spelled the usual way.
 
-    An invalid value causes only a warning. Version 0.1.0 ignored such keys, so they
+    An invalid value causes only a warning. Version 0.1.0 ignored such names, so they
     must not prevent a replica from starting.
     """
     place, source = f"{shown}: {name}", f"file {shown}"

@@ -1,15 +1,16 @@
-"""Maps misspelled file keys and variables to the intended settings. Does no I/O.
+"""Finds the setting that a misspelled name was meant to be. Does no I/O.
 
-In the configuration file, other spellings of a key are accepted:
+In the configuration file, other spellings of a name are accepted, such as
 ``healthCheck.intervalSeconds``. In the environment, another spelling is ignored with a
 warning, as the variable may belong to another program.
 
-People derive variable names from the file's keys or from other software, and sometimes
-mistype the names. ``SERVICE_REGISTRY_`` is our own prefix, so we warn of every unknown
-name that has it. The variables that we took over from this product's predecessor have
-no prefix, so they are hard to tell from the hundreds of variables of other programs. We
-therefore warn of a name without the prefix only if it begins like one of ours and has a
-similar ending: ``HEALTH_CHECK_FAILURE_THRESHOLD``, ``HANA_PASWORD``.
+People derive variable names from the names in the configuration file or from other
+software, and sometimes mistype the names. ``SERVICE_REGISTRY_`` is our own prefix, so
+we warn of every unknown name that has it. The variables that we took over from this
+product's predecessor have no prefix, so they are hard to tell from the hundreds of
+variables of other programs. We therefore warn of a name without the prefix only if it
+begins like one of ours and has a similar ending: ``HEALTH_CHECK_FAILURE_THRESHOLD``,
+``HANA_PASWORD``.
 """
 
 import difflib
@@ -43,7 +44,8 @@ OTHER_ENV: frozenset[str] = frozenset(
         "SERVICE_REGISTRY_PROXY_TIMEOUT",
         "SERVICE_REGISTRY_PROXY_TRACE",
         "SERVICE_REGISTRY_PROXY_ZONE",
-        # `registry lock` and `registry run` set these for their programs.
+        # `registry lock` and `registry run` set these variables for the programs that
+        # they start.
         "SERVICE_REGISTRY_LOCK_NAME",
         "SERVICE_REGISTRY_LOCK_FENCE",
         "SERVICE_REGISTRY_PROXY",
@@ -69,8 +71,9 @@ _OTHER_WORDS = {
     "TTL": "SERVICE_TTL",
     "XDS_PORT": "SERVICE_REGISTRY_XDS_BIND",
 }
-# How similar a name must be to one of our variable names to count as a typo, from 0 to
-# 1 as in difflib. The name's prefix and its end each have their own threshold.
+# How similar a name must be to one of our variable names to count as a typo, on
+# difflib's scale from 0 to 1. There is one threshold for the prefix, and one for the
+# rest of the name.
 _SIMILAR_PREFIX = 0.9
 _SIMILAR_END = 0.8
 _MAX_COMPARED_CHARS = 64
@@ -110,7 +113,10 @@ def meant_key(key: str) -> str:
 
 
 def is_comment(key: str) -> bool:
-    """True for a key meant for people or editors, such as ``_comment``, ``$schema``."""
+    """True for a JSON key such as ``_comment`` or ``$schema``.
+
+    These keys are meant for people or editors.
+    """
     return key.rpartition(".")[2].startswith(("_", "$", "#", "//"))
 
 
@@ -118,7 +124,8 @@ def unknown_names(environ: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     """Yield each unknown variable that was meant for us, with the correct name.
 
     The correct name is empty if we cannot tell which setting was meant. For a setting
-    that has no variable, the correct name is its key in the file.
+    that has no variable, the correct name is the setting's name in the configuration
+    file.
     """
     # Someone may put the path of the replica's tokens file into the similar variable
     # for a client's token file. The replica would then have no tokens, and its API
@@ -170,14 +177,15 @@ def _mistyped(letters: str, environ: Mapping[str, str]) -> str:
         end = letters.removeprefix(beginning)
         if end == letters or len(end) > _MAX_COMPARED_CHARS:
             continue
-        # Other programs connect to SAP HANA, too, with a HANA_USER and a HANA_HOST.
+        # Other programs also connect to SAP HANA, and use variables such as HANA_USER
+        # and HANA_HOST.
         if beginning == "hana" and not (
             end.startswith("odata") or environ.get("HANA_ODATA_URL")
         ):
             continue
         found = difflib.get_close_matches(end, ends, n=1, cutoff=_SIMILAR_END)
-        # Never suggest HANA_SERVICE_KEY_FILE, as the similar HANA_SERVICE_KEY may
-        # belong to another program.
+        # Never suggest HANA_SERVICE_KEY_FILE. The user may have set the similar
+        # variable HANA_SERVICE_KEY for another program.
         if found and ends[found[0]] != "HANA_SERVICE_KEY_FILE":
             return ends[found[0]]
     return ""
@@ -188,15 +196,15 @@ def _advice(setting: Setting) -> str:
 
 
 def _key(setting: Setting) -> str:
-    """Return a setting's file key in the style of an environment variable."""
+    """Return a setting's dotted name in the style of an environment variable."""
     return setting.name.upper().replace(".", "_")
 
 
 def _ends(beginning: str, also: dict[str, str]) -> dict[str, str]:
     """Find the variable names that start with ``beginning``.
 
-    The result maps the rest of each name to its setting. The result's keys are in lower
-    case, without underscores.
+    The result maps the rest of each name (the part after ``beginning``) to its setting.
+    That rest is written in lower case, without underscores.
     """
     known = {s.env: s.env for s in SETTINGS} | {_key(s): _advice(s) for s in SETTINGS}
     letters = {name.replace("_", "").lower(): advice for name, advice in known.items()}

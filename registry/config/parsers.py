@@ -1,8 +1,8 @@
 """Parsers that turn a variable's text or a JSON value into a typed setting.
 
-Each parser raises ValueError, with one message per mistake as its arguments. A message
-completes the text "<name> = <value>: ...". The environment and the JSON file use the
-same parser, so a setting means the same in both. Does no I/O.
+Each parser raises ValueError, whose arguments are one message for each mistake. A
+message is written to complete the text "<name> = <value>: ...". The environment and the
+JSON file use the same parser, so a setting means the same in both. Does no I/O.
 """
 
 import ipaddress
@@ -282,7 +282,7 @@ def parse_node_id(value: object) -> str:
 
 
 def parse_datacenter(value: object) -> str:
-    """Parse the name of a datacenter: one label of DNS, in lower case as in Consul."""
+    """Parse a datacenter's name: one DNS label, in lower case as in Consul."""
     text = parse_text(value).lower()
     if not _DATACENTER.fullmatch(text):
         raise ValueError("must be 1 to 63 letters, digits, '_' or '-'")

@@ -23,7 +23,8 @@ from registry.support.names.addresses import canonical_host, is_loopback, is_wil
 from registry.support.parsing.placeholders import placeholder_in
 
 LONE_NODE_ID = "registry"
-# Repeats the constant in `cluster.members`, which the command line must not import.
+# This repeats the constant from `cluster.members`, because the command line must not
+# import that module.
 MAX_MEMBERS = 7
 READER_ID = "read-replica.service-registry"
 MEMBER_COUNTS = range(1, MAX_MEMBERS + 1, 2)
@@ -201,8 +202,9 @@ def _address_mistakes(
 def _place(where: Address) -> Address:
     """Return the same value for all spellings of an address."""
     host = canonical_host(where.host).rstrip(".")
-    # The other addresses in 127.0.0.0/8 stay distinct, because two members may use the
-    # same port at different loopback addresses.
+    # Only 127.0.0.1 and ::1 count as "localhost". The other addresses in 127.0.0.0/8
+    # stay distinct, because two members may use the same port at different loopback
+    # addresses.
     return Address("localhost" if host in ("127.0.0.1", "::1") else host, where.port)
 
 
@@ -265,8 +267,9 @@ def find_doubts(config: Config, origins: Mapping[str, str]) -> list[str]:
         doubts.append(f"{_named(name, origins)} {text}")
 
     check, timeout = config.health_check, "health_check.timeout_seconds"
-    # Warn only if the user has set the timeout. If the default timeout exceeds the
-    # interval, the user has merely chosen a short interval.
+    # Warn only if the user has set the timeout. If the timeout is the default and
+    # exceeds the interval, the user has merely chosen a short interval, which is no
+    # mistake.
     if timeout in origins and check.timeout_seconds > check.interval_seconds:
         doubt(
             timeout,
@@ -328,7 +331,7 @@ def complete(
 
 
 def _reader_id(config: Config) -> str:
-    """Return a unique name for this read replica, even if its machine has others."""
+    """Return an id for this read replica that differs from others on its machine."""
     host = re.sub(r"[^A-Za-z0-9-]", "-", socket.gethostname().partition(".")[0])
     return (
         f"{host[-55:].lstrip('-') or 'read'}-{config.bind_address.port or os.getpid()}"
@@ -340,8 +343,8 @@ def with_http_port(config: Config, port: int) -> Config:
     if config.bind_address.port != 0:
         return config
     advertise = config.cluster.advertise
-    # The parser refuses port 0 in an address that the user gives. So an address with
-    # port 0 must be one that we derived.
+    # The parser refuses port 0 in an address that the user gives. So if the advertised
+    # address has port 0, we must have derived that address ourselves.
     if advertise.endswith(":0"):
         advertise = f"{advertise.removesuffix('0')}{port}"
     return msgspec.structs.replace(

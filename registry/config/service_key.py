@@ -31,7 +31,7 @@ _URL = re.compile(
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Login:
-    """A user with a password or, if there is a ``token_url``, an OAuth client."""
+    """A user with a password. If ``token_url`` is set, an OAuth client instead."""
 
     name: str
     secret: str
@@ -66,7 +66,8 @@ def _read(path: Path) -> object:
     entries = list(islice(path.iterdir(), MAX_FILES + 1))
     if len(entries) > MAX_FILES:
         raise ValueError(f"has more than {MAX_FILES} files: name the binding's folder")
-    # Kubernetes and editors keep their own files under names that begin with a dot.
+    # Skip names that begin with a dot: Kubernetes and editors use them for their own
+    # files.
     files = (file for file in entries if file.is_file() and file.name[0] != ".")
     return {file.name: _read_field(file) for file in files}
 
@@ -125,8 +126,8 @@ def _client_in(texts: dict[str, str]) -> Login:
         identity, server = f"{texts['certificate']}\n{texts['key']}\n", "certurl"
     if not texts.keys() & {"tokenurl", server}:
         raise ValueError(f"names no token server: it needs a {server} or a tokenurl")
-    # If a service key has a `tokenurl`, the key's `url` points to some other API, which
-    # must not get the secret.
+    # If a service key has a `tokenurl`, its `url` points to some other API. We must not
+    # send the secret to that API.
     url = texts.get("tokenurl") or texts[server].strip().rstrip("/") + XSUAA_TOKEN_PATH
     return Login(texts["clientid"].strip(), secret, url.strip(), identity)
 

@@ -47,7 +47,7 @@ class HealthCheckConfig(msgspec.Struct, frozen=True):
     """How instances with a health endpoint are checked.
 
     ``allow``, ``deny`` and ``keep_body_from`` are valid networks in their shortest
-    form; an empty ``allow`` allows all.
+    form; an empty ``allow`` allows all addresses.
     """
 
     interval_seconds: float = 30.0

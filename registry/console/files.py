@@ -103,7 +103,7 @@ class Console:
 def file_response(
     request: web.Request, body: bytes, kind: str, policy: str = POLICY
 ) -> web.Response:
-    """Return a file. Browsers check at each use whether their copy is still valid."""
+    """Respond with a file. Browsers revalidate their cached file at each use."""
     headers = {
         "Cache-Control": "no-cache",
         "Content-Security-Policy": policy,

@@ -33,7 +33,7 @@ def last_backup(saved_ms: Iterable[int], now_ms: int) -> LastBackup | None:
     is_regular = any(abs(a - b) <= EVEN_SHARE * max(a, b) for a, b in pairwise(gaps))
     age_ms = max(0, now_ms - times[-1])
     # Use the second-longest gap, because the longest gap may come from an earlier
-    # failure of the backups. A long gap that recurs, such as a weekend, is part of the
-    # schedule.
+    # failure of the backups. A long gap that recurs, such as a weekend, still counts as
+    # part of the schedule.
     is_overdue = is_regular and age_ms > OVERDUE_AFTER_GAPS * sorted(gaps)[-2]
     return LastBackup(time_of(times[-1]), age_ms, is_overdue)

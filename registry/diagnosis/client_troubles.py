@@ -162,8 +162,8 @@ def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
 def _of_endings(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
     """Yield a finding if machines keep deregistering each other's services.
 
-    An operator's cleanup is not reported: an operator removes each registration only
-    once, and has no registrations of their own for others to remove.
+    An operator's cleanup is not reported. An operator removes each registration only
+    once, and owns no registrations that other machines could remove in return.
     """
     both = {one.client for one in counts} & {one.owner for one in counts}
     found = [

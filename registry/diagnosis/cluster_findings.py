@@ -20,7 +20,7 @@ from registry.wire.findings import Finding
 def cluster_findings(
     view: ClusterView, vitals: Vitals, degraded: Collection[str]
 ) -> Iterator[ClusterFinding]:
-    """Find what is wrong with the members; the worst first.
+    """Yield what is wrong with the members, the worst problem first.
 
     ``degraded`` holds this replica's own problem codes. A read replica reports from its
     feeder's point of view, and reports nothing if it has no feeder.
@@ -33,8 +33,9 @@ def cluster_findings(
         m for m in view.members if not rules.is_heard(m.connected, _ms(m.contact_age_s))
     ]
     heard = [member for member in view.members if member not in lost]
-    # These members are running, but refuse us because their history differs. Following
-    # the advice for stopped replicas could lose writes here.
+    # These members are running, but refuse us because their history differs from ours.
+    # Do not give the advice for stopped replicas here, because following it could lose
+    # writes.
     apart = [m for m in lost if m.trouble and rules.OTHER_HISTORY in m.trouble.codes]
     me = view.node_id
     # If this replica reports OTHER_HISTORY about itself, that finding already covers

@@ -59,7 +59,7 @@ class Warned(Sent, frozen=True, gc=False, kw_only=True):
 
 
 class Refusals:
-    """Keeps the newest ``KEPT`` refusals, and as many warnings."""
+    """Keeps the newest ``KEPT`` refusals, and the newest ``KEPT`` warnings."""
 
     def __init__(self) -> None:
         self._kept: deque[Refusal] = deque(maxlen=KEPT)
@@ -96,7 +96,7 @@ class Refusals:
         return list(islice(of_subject, limit))
 
     def warn(self, warned: Warned, at_ms: int) -> bool:
-        """Keep a warning; return False if it was known already."""
+        """Store a warning. Return False if the same warning was already stored."""
         short = cut(warned)
         is_new = self._warned.pop(short, None) is None
         self._warned.put(short, at_ms)

@@ -7,9 +7,9 @@ cannot flood these tables.
 
 The token of an account (a Kubernetes ServiceAccount, or another OIDC subject) is
 counted only if its signature was verified. A replica cannot always recognize such a
-token after the account's entry was removed. Suppose that the entry was in the tokens
-file, or was the last entry for its issuer. Then a replica recognizes the account's
-token only if it has accepted that token since the replica's start.
+token after the account's entry was removed. This limit applies if the entry was in the
+tokens file, or was the last entry for its issuer. A replica then recognizes the
+account's token only if the replica has accepted that token since it started.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -95,7 +95,7 @@ class TokenRefusals:
 
 
 def findings_about(answers: Iterable[RefusedTokens]) -> Iterator[Finding]:
-    """Merge the responses of all replicas into one finding, if any has a refusal."""
+    """Merge the refusals of all replicas into one finding, if there are any."""
     clients: dict[FormerToken, set[str]] = {}
     is_hidden = False
     for answer in answers:

@@ -35,8 +35,8 @@ SUPERSEDED_BY = {
         {"inodes_low", "quota_low", "disk_full", "disk_read_only", "no_descriptors"}
     ),
     LAGGING: frozenset({"disk_full", "disk_hangs", "disk_read_only", "no_descriptors"}),
-    # After a refused login, hide logs_not_shipped. The advice for that code is to try a
-    # login, which could lock the account.
+    # After a refused login, hide logs_not_shipped. The advice for logs_not_shipped is
+    # to try a login, and another failed login could lock the account.
     "logs_not_shipped": frozenset({"log_login_refused"}),
 }
 # The problem codes that already explain why a replica has not caught up.
@@ -56,7 +56,7 @@ def is_heard(connected: bool, contact_age_ms: float | None) -> bool:
 def complaints(
     node_id: str, degraded: Collection[str], reasons: Mapping[str, str]
 ) -> Iterator[Finding]:
-    """Explain the codes that a replica reports, the most important first."""
+    """Explain the problem codes that a replica reports, the most important first."""
     for code, text in COMPLAINTS.items():
         if code in degraded and SUPERSEDED_BY.get(code, frozenset()).isdisjoint(
             degraded
@@ -68,7 +68,7 @@ def complaints(
 def scarce_room(
     node_id: str, degraded: Collection[str], free_bytes: int | None, inodes: int | None
 ) -> Iterator[Finding]:
-    """Warn of a nearly full disk, unless the replica already reports it."""
+    """Warn of a nearly full disk, unless the replica itself reports the problem."""
     is_low = free_bytes is not None and free_bytes < DISK_NEARLY_FULL_BYTES
     if free_bytes is not None and is_low and "disk_low" not in degraded:
         text = f"{node_id}: the disk is nearly full, {free_bytes // MIB} MiB left"

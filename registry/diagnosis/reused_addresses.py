@@ -1,4 +1,7 @@
-"""Finds instances that may be dead although another service answers their checks."""
+"""Finds instances that may be dead, but look healthy.
+
+Another service has reused their address, and answers their health checks.
+"""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -14,11 +17,12 @@ MAX_ADDRESSES, MAX_AT_EACH = 1_000, 8
 
 
 def reused_addresses(catalog: Catalog) -> Iterator[ReusedAddress]:
-    """Yield listed, probed instances whose address another service registered later.
+    """Yield instances whose address was later registered by another service.
 
-    An exclusive registration normally ends the older registrations at its address. It
-    leaves an older instance in place only if the newer registration's token could not
-    prove that the older instance belongs to another pod.
+    Only instances that are listed and probed are yielded. An exclusive registration
+    normally ends the older registrations at its address. It leaves an older instance in
+    place only if the newer registration's token could not prove that the older instance
+    belongs to another pod.
     """
     addresses = catalog.instances.addresses
     for host, port in islice(addresses.shared, MAX_ADDRESSES):
@@ -36,7 +40,7 @@ def _may_be_dead(older: Instance, newer: Instance) -> bool:
     old, new = older.registration, newer.registration
     # Skip the cases that are handled elsewhere. A sync removes its own copies. An
     # exclusive registration ends the other registrations at its address. So if the
-    # older instance is still at that address, it must have registered again, and is
-    # alive.
+    # newer registration is exclusive and the older instance is still there, the older
+    # instance must have registered again, and is alive.
     is_judged = old.copy is not None or new.exclusive or (old.pod and new.pod)
     return older.status is Status.HEALTHY and old.is_probed and not is_judged

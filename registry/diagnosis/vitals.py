@@ -19,9 +19,11 @@ class Vitals:
     at_ms: int
     # Free space on the disk of the log; None before the first measurement.
     disk_free_bytes: int | None
-    # The p99 of the Raft log's fsyncs in the last minutes, or None if there were none.
+    # The p99 duration of the Raft log's fsyncs in the last few minutes. None if there
+    # was no fsync.
     sync_p99_s: float | None
-    # Free inodes on that disk; None if not measured yet, or if there is no limit.
+    # Free inodes on the disk of the log; None if not measured yet, or if there is no
+    # limit.
     disk_free_inodes: int | None = None
     # The first few instances that only some replicas can reach. Only the leader has
     # this list.

@@ -34,8 +34,8 @@ _WITHIN_S = 0.1
 def listening_hosts(port: int) -> set[str]:
     """Return the local addresses on which the port is listening.
 
-    The set is empty if there are none, or if the system does not provide them, which
-    only Linux does. So an empty set does not prove that nothing listens.
+    Only Linux provides these addresses. On other systems the set is always empty. So an
+    empty set does not prove that nothing listens.
     """
     return _hosts(port, _LISTENS)
 
@@ -57,7 +57,10 @@ def _hosts(port: int, states: int) -> set[str]:
 
 
 def is_reached_at(host: str, listening: Collection[str]) -> bool:
-    """True if a port bound to ``listening`` accepts connections at ``host``."""
+    """True if a port accepts connections at ``host``.
+
+    ``listening`` holds the local addresses to which the port is bound.
+    """
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     return host in listening or _ANY[family] in listening
 

@@ -105,7 +105,10 @@ class Registrations:
             raise
 
     async def kept_elsewhere(self, name: str, index: int) -> None:
-        """Note a registration that another process or loop keeps for this client."""
+        """Record a registration that another process or event loop keeps alive.
+
+        That process or loop does so on behalf of this client.
+        """
         self.caller.registered(name, is_kept=True)
         self._asker.writes.wrote(index, before=self._asker.writes.min_index)
 

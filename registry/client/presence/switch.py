@@ -28,5 +28,5 @@ def off_notice(name: str) -> str:
 
 @lru_cache(100)
 def warn_of_off(name: str) -> None:
-    """Warn once that registration is off, which would be a mistake in production."""
+    """Warn once that registration is off. In production, that would be a mistake."""
     _log.warning("%s", off_notice(name))

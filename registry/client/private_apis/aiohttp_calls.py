@@ -1,4 +1,4 @@
-"""Tracks, for each call, whether aiohttp is waiting for the instance or the caller.
+"""Tracks, for each call, whether aiohttp waits for the instance or for our program.
 
 This needs aiohttp's internals, because its tracing hooks report neither the end of a
 write, nor a wait for more of a body.

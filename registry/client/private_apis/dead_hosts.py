@@ -7,8 +7,8 @@
 2. TCP keepalive closes a connection whose peer has stopped responding.
 
 Both measures need only the peer's kernel, which responds even while the replica process
-is overloaded or frozen. So they cause no work for a live replica, and never make a
-client leave a live replica.
+is overloaded or frozen. So as long as a replica's host is up, they cause no work for
+the replica, and never make a client leave it.
 """
 
 from typing import Any

@@ -45,9 +45,9 @@ class _Repaired(aiohttp.TCPConnector):
                 sock.detach()  # uvloop owns the descriptor, also after a failure.
 
         # Make aiohttp call ``create`` instead of the loop's ``create_connection``. To
-        # do so, pass aiohttp a wrapper of this connector, whose loop is also a wrapper.
-        # The wrappers serve only this call, because tasks and sessions must keep seeing
-        # the real loop.
+        # do so, wrap the loop, and pass aiohttp a wrapper of this connector that has
+        # the wrapped loop. The two wrappers are used only for this call, because tasks
+        # and sessions must keep seeing the real loop.
         seen: Any = _Overlay(self, _loop=_Overlay(self._loop, create_connection=create))
         connect = aiohttp.TCPConnector._wrap_create_connection
         return await connect(seen, *arguments, **options)

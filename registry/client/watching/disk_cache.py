@@ -78,8 +78,8 @@ def files_for(
         login = str(Path(credentials.file_name(file)).absolute())
     else:
         login = str(credentials.authorization(token))
-    # A user and password in a URL go into the hash that identifies the caller, but must
-    # not be written to disk.
+    # If a URL contains a user and password, they go into the hash that identifies the
+    # caller. But they must not be written to disk.
     users = sorted({urlsplit(url).netloc.rpartition("@")[0] for url in urls})
     given = tuple(sorted({credentials.without_login(url)[0] for url in urls}))
     name = caller or os.environ.get(CALLER_SETTING, "")
@@ -108,8 +108,8 @@ class DiskCache:
         # The lists that must be deleted. None means all lists.
         self._doomed: set[str] | None = set()
         # When the registry last refused the token. Lists that were confirmed before
-        # that time are not used, even if their files could not be deleted from a
-        # read-only disk.
+        # that time are not used, even if their files still exist because the disk is
+        # read-only.
         self._refused_s = -math.inf
         self._pruned_s = -math.inf
         self._task: asyncio.Task[None] | None = None
@@ -217,7 +217,7 @@ class DiskCache:
             _log.warning("No list on disk is used for %s: %s", name, reason)
 
     async def close(self) -> None:
-        """Write what is pending."""
+        """Write the pending lists to disk before the cache closes."""
         self._closing.set()
         self._has_work.set()
         if self._task is not None:
@@ -292,12 +292,13 @@ class DiskCache:
     def _in_thread[T](self, job: Callable[[], T]) -> asyncio.Task[T | None]:
         """Run a job in a daemon thread; the result is None if the job fails.
 
-        Python's own pool would make the process wait at exit for a disk that hangs.
+        With Python's own thread pool, a disk that hangs would keep the process from
+        exiting.
         """
         loop = asyncio.get_running_loop()
-        # On the blocking client's loop, pass None, which runs the job in the loop's
-        # default executor. That client pauses the default executor's threads before a
-        # fork.
+        # On the blocking client's event loop, pass None, so that the job runs in the
+        # loop's default executor. The blocking client pauses that executor's threads
+        # before a fork.
         threads = None if has_lookups(loop) else self._threads
 
         async def run() -> T | None:

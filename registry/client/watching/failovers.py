@@ -15,8 +15,8 @@ from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.watching.view import View
 
 # A new policy takes effect once the instances of its failover services have loaded, but
-# at the latest after this time. The delay is needed because the new policy may leave
-# only the failover services to take calls.
+# at the latest after this time. The delay is needed because, under the new policy, the
+# failover services may be the only ones that can take calls.
 LOADING_S = 1.0
 # The pause before the next try to read a failover service that could not be read.
 AGAIN_S = 5.0
@@ -55,7 +55,10 @@ class Failovers:
         return view
 
     def forbidden(self, name: str) -> None:
-        """The token may no longer discover ``name``, so close its failover views."""
+        """Close the views that watch ``name`` as a failover service.
+
+        This is called when the token may no longer discover ``name``.
+        """
         for view in list(self._loaders):
             if any(standby.name == name for standby in view.standbys):
                 _keep(view, [one.name for one in view.standbys if one.name != name])
@@ -128,7 +131,10 @@ class Failovers:
 
 
 def _keep(view: View, names: Iterable[str]) -> None:
-    """Order the view's failover views by ``names``, and close those not named."""
+    """Keep only the view's failover views that are in ``names``, in that order.
+
+    The other failover views are closed.
+    """
     former = {standby.name: standby for standby in view.standbys}
     view.standbys = tuple(former.pop(name) for name in names if name in former)
     for standby in former.values():

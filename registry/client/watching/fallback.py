@@ -46,7 +46,10 @@ class Fallback:
         *,
         is_in_url: bool = False,
     ) -> T | SavedList:
-        """Return the result of ``read``, or the saved list if no replica responds."""
+        """Return the result of ``read``.
+
+        If no replica responds, return the saved list.
+        """
         if not self._cache.is_on:
             return await read()
         reading = asyncio.create_task(read(), name=f"read {name}")

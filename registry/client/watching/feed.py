@@ -4,9 +4,10 @@
         ^                   |
         +-------------------+ connect again, and continue after the last id
 
-The feed connects again when the stream ends, breaks or falls silent, when the replica
-has no leader, and when the watched services or the client's caller name change. The
-views keep their content meanwhile.
+The *mirror* holds the lists in memory. The feed connects again when the stream ends,
+breaks or falls silent. It also does so when the replica has no leader, and when the
+watched services or the client's caller name change. The views keep their content
+meanwhile.
 
 Some proxies forward only complete responses, and a stream is never complete. Behind
 such a proxy, the feed polls with blocking queries, and tries a stream again with
@@ -73,8 +74,8 @@ CHECK_S = 2.0
 # do not all reconnect at once.
 SPREAD_S = 0.25
 _STREAM = "text/event-stream"
-# The client backs off from an overloaded replica separately for each kind of request.
-# This is the kind of the requests that open event streams.
+# When a replica is overloaded, the client keeps a separate backoff for each kind of
+# request. This constant names the kind for requests that open event streams.
 KIND = "events"
 # At most this many bytes are read from the body of an error response.
 _MAX_REFUSAL_BYTES = 4_096
@@ -133,13 +134,13 @@ class Feed:
         self._on_forbidden = on_forbidden
         self._disk = cache or DiskCache()
         self._views: dict[str, set[View]] = {}
-        # Covers the lists that were loaded from disk, and that no replica has confirmed
-        # since. Maps each list's service to the Unix time at which the list was last
-        # confirmed; see ``View.saved_s``.
+        # Has an entry for each service whose list was loaded from disk, until a replica
+        # confirms the list. The value is the Unix time of the list's last confirmation
+        # before it was saved; see ``View.saved_s``.
         self._saved_s: dict[str, float] = {}
-        # The views that ``call`` uses as its cache, as opposed to those from ``watch``.
-        # A cache view does not make the registry record the client as a caller of the
-        # service.
+        # The views that ``call`` uses for its cache. These do not include the views
+        # from ``watch``. A cache view does not make the registry record the client as a
+        # caller of the service.
         self._caches: set[View] = set()
         self._mirror = Mirror()
         self._freshness = Freshness()
@@ -166,12 +167,13 @@ class Feed:
         self._denied_s = 0.0
         # The URL of the replica whose stream the feed follows.
         self._url = ""
-        # When polling last read each service.
+        # For each service, the time at which it was last polled.
         self._read_s: dict[str, float] = {}
         self._is_closed = False
         # Called with the names of services that have changed or begun to fail, or whose
-        # events may have been missed. The client's reporter, which reports calls to the
-        # registry, then stops deferring its reports on these services.
+        # events may have been missed. The client's reporter (the part that reports
+        # calls to the registry) then no longer postpones its reports about these
+        # services.
         self.on_news: Callable[[Collection[str]], None] = lambda _: None
         self._is_streaming = False
         # True if a service was added, or a newer list was read, after the stream was
@@ -252,7 +254,7 @@ class Feed:
             self._end_stream()
 
     def _put_if_newer(self, name: str, listing: Listing) -> None:
-        """Store a list that was read, if it is newer than what the stream delivered."""
+        """Store a list from a read request, if it is newer than the stream's data."""
         if listing.index > max(self._min_index, self._mirror.index):
             before = next(iter(self._views[name])).policy, self._mirror.defaults[name]
             self._mirror.put(name, listing)
@@ -323,7 +325,7 @@ class Feed:
             self._end_stream()
 
     def _end_stream(self) -> None:
-        """Make the task connect again."""
+        """End the current stream, so that the background task connects again."""
         if self._span is not None and not self._span.expired():
             self._span.reschedule(now_s())
 
@@ -331,7 +333,7 @@ class Feed:
         if url != self._url:
             self._end_stream()
 
-    # -- the task
+    # -- the background task
 
     async def _run(self) -> None:
         pause_s = 0.0
@@ -367,7 +369,7 @@ class Feed:
                 self._on_lost(url, error)
             finally:
                 self._note_streaming(is_streaming=False)
-                # Clean up only if no other task has replaced the current task.
+                # Clean up only if this task has not been replaced by a newer task.
                 if self._span is span:
                     self._span = None
                     self._mirror.discard_block()
@@ -376,7 +378,7 @@ class Feed:
                 await self._asker.look_ahead(url)
 
     def _reads_instead(self, wait_s: float) -> bool:
-        """True if polling should replace a stream that replicas keep refusing.
+        """True if the client should poll, because replicas keep refusing the stream.
 
         ``wait_s`` is the backoff before the next try of the stream.
         """
@@ -595,7 +597,7 @@ class Feed:
         )
         self._freshness.lost()
 
-    # -- lists
+    # -- lists of instances
 
     def _listed(self, name: str, listing: Listing, *, is_live: bool) -> None:
         """Apply a list that polling has read, and show it in the service's views."""

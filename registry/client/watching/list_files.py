@@ -3,7 +3,8 @@
     FOLDER/CALLER-URLS.cluster    a ``Cluster``: the cluster at the configured URLs
     FOLDER/OWNER-KEY.list         a ``SavedList``
 
-Line 1 of a file has FORMAT, and a SHA-256 of the file name and line 2. Line 2 is JSON.
+A file has two lines. The second line is JSON. The first line holds FORMAT and a SHA-256
+checksum, which covers the file's name and the second line.
 
 All parts of the file names are hashes. ``OWNER`` is the hash of the caller and the
 cluster's id, or of the caller and the configured URLs if the replicas send no id.
@@ -69,7 +70,7 @@ class SavedList(msgspec.Struct, frozen=True):
     confirmed_s: float = 0.0
 
     def listing(self) -> Listing:
-        """Return a Listing with index 0, so that any replica's list replaces it."""
+        """Return a Listing with index 0, so that a list from a replica replaces it."""
         policy = self.policy or DEFAULT
         event = PolicyEvent(
             policy=self.policy,
@@ -139,7 +140,7 @@ class ListFiles:
         return saved if age_s >= -MAX_AHEAD_S else "its time is in the future"
 
     def write(self, lists: Mapping[str, SavedList], *, prunes: bool) -> None:
-        """Save lists by their keys. A failed write does not stop the other writes.
+        """Save each list under its cache key. One failed write does not stop the rest.
 
         If ``prunes`` is True, also write the cluster's file, and delete old files.
         """

@@ -8,9 +8,9 @@ A *block* is all the events of one log index, and only its last event has an id.
 is applied when that id has arrived; an incomplete block has no effect. So the lists
 always show the state at one index, and the index only grows.
 
-The first block of each stream, and each block with a ``reset``, has all policies. A
-replica of an older version sends no policies. The client then drops the policies that
-it has, because it would miss their changes.
+The first block of each stream contains all policies, and so does each block with a
+``reset``. A replica of an older version sends no policies. The client then drops the
+policies that it has, because it would not learn of changes to them.
 
 If the cluster loses its data and restarts empty, it has no instances until the services
 have registered again. An empty list would be wrong, as the services still run. So the
@@ -36,8 +36,8 @@ from registry.state.catalog.policies.policy import Policy
 from registry.support.names.addresses import canonical_host
 
 # How long the client keeps the instances in its lists after the cluster has lost its
-# data. Services that use this library register again within this time, at their next
-# heartbeat.
+# data. That is long enough for services that use this library to register again, which
+# they do at their next heartbeat.
 HELD_S = 20.0
 # The size limit for the events of one log index. It is enough for a service of half a
 # million instances.
@@ -48,8 +48,8 @@ Service = dict[Address, Entry]
 # An event's kind, the service and address that the event is about, and the instance or
 # policy that it carries (or None).
 ParsedEvent = tuple[str, "_Head", Entry | PolicyEvent | None]
-# A policy, the time at which each instance began its slow start, and the addresses that
-# a failover must avoid (see ``Routing.vacated``).
+# A policy, the time at which each instance began its slow start, and the addresses to
+# which a failover must not send calls (see ``Routing.vacated``).
 _KeptPolicy = tuple[Policy, dict[str, float], frozenset[Address]]
 
 
@@ -65,8 +65,9 @@ class Mirror:
     """The instances and policies of the watched services."""
 
     def __init__(self) -> None:
-        # The id of the last block, which is the group of events of one log index. It
-        # has the form ``CLUSTER-INDEX``. A stream can resume from it on any replica.
+        # The id of the last block. (A block is all the events of one log index.) The id
+        # has the form ``CLUSTER-INDEX``. A stream can resume from this id on any
+        # replica.
         self.last_id = ""
         # The cluster that sent the last block.
         self.cluster = ""
@@ -83,8 +84,8 @@ class Mirror:
         self._block: list[Event] = []
         self._block_bytes = 0
         self._policies: dict[str, _KeptPolicy] = {}
-        # Maps each service to the policy defaults of the replica from which the
-        # service's policy came.
+        # For each service: the policy defaults of the replica that sent the service's
+        # policy.
         self.defaults: dict[str, Defaults] = {}
         self._stream_defaults = USUAL
         self._is_first_block = False
@@ -125,7 +126,7 @@ class Mirror:
         return held
 
     def connecting(self, defaults: Defaults = USUAL) -> None:
-        """Prepare for a new stream from a replica that has these defaults."""
+        """Prepare for a new stream from a replica that has these policy defaults."""
         self._is_first_block, self._stream_defaults = True, defaults
 
     def take(self, event: Event, now_s: float) -> set[str]:

@@ -20,7 +20,7 @@ _log = logging.getLogger("registry.client")
 
 
 class Rechecks:
-    """Reads services with failing calls again, from a background task.
+    """Re-reads a service's list in a background task when calls to the service fail.
 
     Invariant: the task runs from the first ``start`` to ``close``.
     """

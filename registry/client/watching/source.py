@@ -27,10 +27,10 @@ from registry.client.watching.polling import InstanceList, listing_of
 from registry.client.watching.rechecks import Rechecks
 from registry.client.watching.view import View
 
-# A client without a caller name gets one when it registers, but many programs watch
-# other services before they register. So for this long, an unnamed client tells the
-# registry not to record it as a caller. Otherwise the registry would show the client
-# twice for a day: once without its name, and once with it.
+# A client that has no caller name gets a name when it registers. But many programs
+# watch other services before they register. So an unnamed client tells the registry,
+# for up to this long, not to record it as a caller. Otherwise the registry would show
+# the client twice for a day: once without its name, and once with it.
 NAME_WAIT_S = 10.0
 # Settings of ``refresh``. A list counts as fresh for FRESH_S after it was read.
 # REFRESH_WITHIN_S is the timeout of a refresh. After a failure, there is no refresh for
@@ -85,10 +85,10 @@ class ViewSource:
 
     async def watch(self, name: str) -> View:
         """Watch a service. The client counts as a caller until the view is closed."""
-        # A client without a caller name may get one later, when it registers. It can
-        # then reopen its stream under that name. But if the registry has already
-        # recorded a read, the client cannot change the caller name in that record. So
-        # an unnamed client asks the registry not to record its first read.
+        # A client without a caller name may get one later, when it registers. The
+        # client can then reopen its stream under that name. But a single read cannot be
+        # renamed once the registry has recorded it. So an unnamed client asks the
+        # registry not to record its first read.
         is_unnamed = not self._caller.name
         view = await self._follow(name, is_cache=False, is_unnoted=is_unnamed)
         if is_unnamed and not view.instances:
@@ -99,15 +99,18 @@ class ViewSource:
         return await self._failovers.follow(view)
 
     async def cache(self, name: str) -> View:
-        """Follow a service. Only the first read records the client as its caller."""
+        """Follow a service for a cache.
+
+        The registry records the client as a caller only for the first read.
+        """
         view = await self._follow(name, is_cache=True, is_unnoted=False)
         return await self._failovers.follow(view)
 
     async def refresh(self, view: View) -> None:
         """Read a service and its failover services again, as the lists may be stale.
 
-        They can be stale if the thread that reads the stream was paused. If a read
-        fails, the lists stay, and refreshes are skipped for a while.
+        The lists can be stale if the thread that reads the stream was paused. If a read
+        fails, the old lists stay in use, and refreshes are skipped for a while.
         """
         try:
             async with asyncio.timeout(REFRESH_WITHIN_S):

@@ -81,7 +81,7 @@ def change(before: tuple[Instance, ...], after: tuple[Instance, ...]) -> Change:
 
 
 def _tags_in(entries: Sequence[Entry]) -> set[Tags]:
-    """Return the tags of each healthy instance that has any."""
+    """Return the tags of each healthy instance, skipping instances without tags."""
     return {
         one.tags
         for entry in entries
@@ -91,7 +91,7 @@ def _tags_in(entries: Sequence[Entry]) -> set[Tags]:
 
 
 def _finder(known: set[Tags]) -> Callable[[Tags], bool]:
-    """Return a predicate that tells if any one instance has all the wanted tags."""
+    """Return a test of whether some single instance has all the wanted tags."""
     return lru_cache(16)(lambda wanted: any(has_tags(own, wanted) for own in known))
 
 
@@ -108,7 +108,7 @@ class _Plan(NamedTuple):
 
 
 class Freshness:
-    """Tracks whether the registry pushes changes, and how old the lists may be."""
+    """Tracks whether the registry is sending changes, and how old the lists may be."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -143,7 +143,10 @@ class Freshness:
         self._heard_s, self._is_live = self._clock() - self._silent_s(), False
 
     def lost(self) -> None:
-        """Record that no replica pushes changes. Called after each failed attempt."""
+        """Record that no replica is sending changes to this client.
+
+        This is called after each failed attempt to get changes.
+        """
         self._is_live, now_s = False, self._clock()
         if self._lost_s is None:
             self._lost_s = now_s
@@ -238,8 +241,9 @@ class View:
         # Called when the names of the failover services change, and when the view
         # closes.
         self.on_failover: Callable[[], None] = lambda: None
-        # The entries of all addresses, including the unlisted ones. ``on_update`` is
-        # called after each change of the entries, and when the view closes.
+        # The entries for all of the service's addresses, including unlisted instances.
+        # ``on_update`` is called after each change of the entries, and when the view
+        # closes.
         self.entries: Sequence[Entry] = ()
         self.on_update: Callable[[], None] = lambda: None
         # Called if a pick fails although the service lists stand-ins (instances of
@@ -322,8 +326,9 @@ class View:
     ) -> tuple[View, Instance]:
         """Like ``pick``, but also return the view that has the instance.
 
-        If no instance has the ``tags`` because they may be moving to another instance,
-        as when a leader changes, this blocks the thread for at most ``wait_s``.
+        The ``tags`` may be moving from one instance to another, as when a leader
+        changes. If no instance has them during such a move, this method blocks the
+        thread for at most ``wait_s``.
         """
         with self._lock:
             if tags and (wait_s := min(wait_s, self._hand_over_left_s())) > 0:
@@ -369,8 +374,8 @@ class View:
         attributes: Mapping[str, object] | None,
         tags: Tags,
     ) -> _Plan:
-        # Read the policy and its failover views while holding the lock once, so that
-        # they are consistent with each other.
+        # Read the policy and the views of its failover services in one locked block, so
+        # that they are consistent with each other.
         with self._lock:
             callees, wanted = [self._router.callee()], self._router.headers
             standbys, routing = self.standbys, self._latest[1]
@@ -397,7 +402,7 @@ class View:
     async def await_hand_over(self, tags: Tags, wait_s: float) -> None:
         """Wait for an instance with these tags.
 
-        ``choose`` waits likewise, but blocks.
+        ``choose`` does the same kind of wait, but blocks its thread.
         """
         wait_s = min(wait_s, self._hand_over_left_s())
         if wait_s > 0 and not self._has(tags):
@@ -418,7 +423,7 @@ class View:
         attributes: Mapping[str, object] | None,
         tags: Tags = (),
     ) -> Callable[[Instance], bool]:
-        """Return a predicate that tells if this call may go to a half-open instance."""
+        """Return a test of whether this call may go to a given half-open instance."""
         with self._lock:
             router = self._router
             router.callee()
@@ -489,7 +494,7 @@ class View:
             return self._router.is_overdue(call, limit_s)
 
     def count_avoided(self) -> int:
-        """Return how many instances this caller avoids, as ejected or unreachable."""
+        """Count the instances that this caller avoids: ejected or unreachable ones."""
         with self._lock:
             return self._router.count_avoided()
 

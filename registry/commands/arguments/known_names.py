@@ -39,8 +39,8 @@ from registry.wire.traffic import ServiceTraffic
 # The maximum number of suggestions.
 MAX_SHOWN = 100
 # If no service was typed, suggest instances only if the registry has at most
-# MAX_SERVICES services and MAX_INSTANCES instances. We must fetch all instances,
-# because the API cannot search ids and addresses by prefix.
+# MAX_SERVICES services and MAX_INSTANCES instances. The limits exist because we must
+# fetch all instances: the API cannot search ids and addresses by prefix.
 MAX_SERVICES = 100
 MAX_INSTANCES = 1_000
 ANSWER_TIMEOUT_S = 1.0
@@ -101,9 +101,9 @@ def _registered(context: Context, incomplete: str) -> list[str]:
     found = _names_after(context, _just_before(incomplete), incomplete, limit=MAX_SHOWN)
     if len(found) < MAX_SHOWN:
         return found
-    # A shell inserts the common prefix of all suggestions. The limit may have excluded
-    # a matching name that lacks this prefix. If so, fetch that name too, or the shell
-    # would insert too much.
+    # A shell inserts the common prefix of all suggestions. Because of the limit
+    # MAX_SHOWN, we may have missed a name that matches the typed text, but lacks that
+    # common prefix. If so, fetch that name too, or the shell would insert too much.
     while (common := os.path.commonprefix(found)) != incomplete:  # noqa: RUF071
         other = _names_after(context, common + LAST, incomplete, limit=1)
         if not other:
@@ -207,7 +207,10 @@ def _names_after(
 
 
 def _some(names: Iterable[str], incomplete: str) -> list[str]:
-    """Shorten a long list of names, without changing their common prefix."""
+    """Shorten a long list of names, but keep the prefix common to all of them.
+
+    That prefix does not grow, because the first and the last name are kept.
+    """
     found = sorted({name for name in names if name.startswith(incomplete)})
     return found if len(found) <= MAX_SHOWN else [*found[: MAX_SHOWN - 1], found[-1]]
 

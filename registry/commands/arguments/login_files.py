@@ -28,9 +28,9 @@ def add_options[F: Callable[..., object]](command: F, *, has_ca_option: bool) ->
         command = click.option(
             option,
             name,
-            # Click only completes the file name, and ``_check`` validates it. Unlike
-            # Click's errors, our errors can be JSON, and they never print a token that
-            # was passed in place of a file name.
+            # Click is used only for shell completion of the file name; ``_check``
+            # validates the name. Unlike Click's errors, our errors can be JSON, and
+            # they never print a token that was passed in place of a file name.
             type=click.Path(readable=False),
             metavar="FILE",
             help=f"{text} [{variable}]",

@@ -59,8 +59,9 @@ NOUNS = {
     "setting": "config",
     "svc": "services",
 }
-# Each row lists verbs that mean the same. A command group accepts only a few verbs of a
-# row. If the user types another verb of that row, we suggest an accepted one.
+# Each row lists verbs that mean the same. A command group accepts only some of the
+# verbs in a row. If the user types a verb that the group does not accept, we suggest an
+# accepted verb from the same row.
 SYNONYMS = (
     ("list", "ls", "show", "get", "print", "view", "status", "inspect", "describe"),
     ("remove", "delete", "del", "rm", "revoke", "drop", "leave"),
@@ -159,7 +160,7 @@ def _with_command(root: click.Group, typed: tuple[str, ...]) -> _Line | None:
 
 
 def _in_our_words(root: click.Group, typed: tuple[str, ...]) -> tuple[str, ...]:
-    """Replace the beginning of the line by the name of a command."""
+    """Replace the first words of the command line with one of our command names."""
     first = typed[0]
     if first in root.commands:
         return typed
@@ -190,7 +191,7 @@ def _command_for_noun(root: click.Group, word: str) -> str | None:
 
 
 def _within_group(group: click.Group, name: str, rest: Sequence[str]) -> _Line | None:
-    """Find the group's subcommand, at any position in the line."""
+    """Find the group's subcommand, at any position in the command line."""
     found = next((word for word in rest if word in group.commands), None)
     verb = found
     if verb is None:

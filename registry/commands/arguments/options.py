@@ -123,8 +123,8 @@ def reason_option[F: Callable[..., object]](
     return click.option(
         "--reason",
         required=required,
-        # Replace bytes that are not UTF-8, so that a bad reason cannot make a drain
-        # fail.
+        # Replace bytes that are not UTF-8, so that a badly encoded --reason cannot make
+        # a drain fail.
         callback=lambda _c, _p, text: text and text.encode(errors="replace").decode(),
         help="The reason, which `registry why` shows.",
     )

@@ -46,7 +46,8 @@ from registry.support.names.addresses import host_port, is_loopback, split_host_
 from registry.support.wording.enumerations import listed
 from registry.wire.cluster import Cluster, Member, ReadReplica
 
-# With this setting, a command on a replica's machine uses that replica's certificate.
+# If this setting is given, a command that runs on a replica's machine uses that
+# replica's certificate.
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
 # The timeout for each replica. It is short, so that a replica that hangs does not hold
 # up the command for long.
@@ -154,7 +155,8 @@ class ClusterState:
     def leader(self) -> str | None:
         """The leader that the replicas are in contact with.
 
-        If they name different leaders, the one with the highest Raft term counts.
+        If they name different leaders, we believe the replica with the highest Raft
+        term.
         """
         heard = [status for status in self.all_statuses if status.hears_leader]
         return max(heard, key=lambda status: status.term).leader if heard else None
@@ -166,7 +168,7 @@ class ClusterState:
 
     @property
     def views(self) -> list[tuple[Cluster, Member]]:
-        """Each status in ``witnesses``, paired with each member that it lists."""
+        """Pairs of a status from ``witnesses`` and a member that this status lists."""
         return [(status, one) for status in self.witnesses for one in status.members]
 
     @property
@@ -241,12 +243,13 @@ def _ask_readers(
 ) -> tuple[Replica, ...]:
     """Query the read replicas that are in ``asked``, or connected to a replica in it.
 
-    Read replicas may all advertise the same load balancer. So try the IP address that a
-    member sees first, then the advertised URL, and last a URL at which some read
-    replica has already responded.
+    All read replicas may advertise the same URL, that of a load balancer. So we try
+    three addresses in turn: the read replica's IP address as a member sees it, its
+    advertised URL, and a URL at which some read replica has already responded.
     """
     given = {r.node_id: r for r in asked if r.status and r.status.is_read_replica}
-    # Sort members last so that their entries win: only members know the IP addresses.
+    # Sort the members' statuses last, so that their entries overwrite the others. Only
+    # members know the IP addresses of the read replicas.
     statuses = sorted(
         (r.status for r in asked if r.status), key=lambda s: not s.is_read_replica
     )
@@ -401,7 +404,10 @@ def metrics_of(
 def with_addresses(
     reasons: Mapping[str, str], places: Mapping[str, Place]
 ) -> dict[str, str]:
-    """Add the address that was tried to each reason, unless the replica refused us."""
+    """Add the address that we tried to each failure reason.
+
+    The address is not added if the replica refused us.
+    """
     return dict(reasons) | {
         node_id: f"{text} (tried {places[node_id].url})"
         for node_id, text in reasons.items()
@@ -447,7 +453,10 @@ def _read_each[T](
 
 
 def _at_once[A, T](ask_one: Callable[[A], T], asked: Mapping[str, A]) -> dict[str, T]:
-    """Call ``ask_one`` for all values at the same time; return the results by key."""
+    """Call ``ask_one`` in parallel for each value of ``asked``.
+
+    Return the results under the same dict keys.
+    """
     with ThreadPoolExecutor(MAX_REPLICAS) as pool:
         answers = {name: pool.submit(ask_one, one) for name, one in asked.items()}
 
@@ -537,8 +546,9 @@ def _ask_member(member: Member, ask_one: Callable[[Place], Replica]) -> Replica:
         return first
     second = _as_member(member.node_id, ask_one(Place(second_url)))
     # If both addresses fail, normally report the first failure. But report the second
-    # failure if two conditions hold: the second host name resolves here, and the first
-    # address was missing or led to a closed port of our own machine.
+    # failure if two conditions hold. One: the second host name resolves on this
+    # machine. Two: the first address was missing, or led to a closed port of this
+    # machine.
     is_known = not second.reason.startswith(UNKNOWN_HOST)
     is_better = is_known and (not first.url or first.reason == NOT_LISTENING)
     return second if second.status or is_better else first

@@ -25,7 +25,8 @@ class JsonAnswer:
     status: int
     # The JSON value, or the beginning of a text that is not JSON.
     body: object
-    # True if the request was retried, and an earlier try may have taken effect already.
+    # True if the request was retried, so that an earlier try may have taken effect
+    # already.
     repeated: bool = False
     # How long the replica has had no contact with a leader; the data may be that stale.
     age_ms: int = 0
@@ -66,18 +67,18 @@ class JsonAnswer:
         return self.body
 
     def items(self, name: str) -> list[dict[str, object]]:
-        """Return a field that lists objects. Raises Unavailable if it is not a list."""
+        """Return a field's list of objects. Raises Unavailable if it is not a list."""
         if not isinstance(self.field(name), list):
             raise Unavailable(NOT_A_REGISTRY)
         return objects_in(self.field(name))
 
     def texts(self, name: str) -> list[str]:
-        """Return an optional field that lists texts; empty if it is missing."""
+        """Return an optional field's list of strings; empty if the field is missing."""
         found = self.field(name)
         return [str(text) for text in found] if isinstance(found, list) else []
 
     def document(self) -> dict[str, object]:
-        """Return the problem document of an error response. Make one if it has none."""
+        """Return an error response's problem document, or make one if there is none."""
         if isinstance(self.body, dict):
             return self.body
         return {"status": self.status, "detail": self.problem()}

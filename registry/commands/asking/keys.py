@@ -26,8 +26,8 @@ from registry.wire.keys import Keys
 # The size limit of a response. It allows for the whole key-value store, as base64 in
 # JSON.
 MAX_JSON_BYTES = 2 * KEY_LIMITS.size_bytes
-# The maximum number of tries for a write if the calling code gives no index. Such a
-# write is tried again if another client changes the key between our read and our write.
+# The maximum number of tries for a write whose calling code gives no index. We repeat
+# such a write if another client changes the key between our read and our write.
 MAX_TRIES = 20
 _STATUSES = {one.code: one.status for one in (NoLeader, TooManyRequests)}
 
@@ -104,7 +104,8 @@ def write_key(
             return True
         # If the first try of a write worked, the retry fails because the index has
         # changed. So check whether the stored value is ours. A retried deletion needs
-        # no such check, as it returns true anyway.
+        # no such check, because the registry reports success even if the key is already
+        # gone.
         may_have_worked = answer.repeated and value is not None
         if may_have_worked and new.has_content_of(read_key(urls, key)):
             return True
@@ -116,7 +117,7 @@ def write_key(
 
 
 def write_batch(urls: list[str], batch: list[StoredKey]) -> bool:
-    """Write one batch atomically. False if a key's index has changed."""
+    """Write a batch atomically. Return False if a key was changed meanwhile."""
     # Write a single key directly, as the largest values do not fit into a transaction.
     if len(batch) == 1:
         one = batch[0]
@@ -129,7 +130,7 @@ def write_batch(urls: list[str], batch: list[StoredKey]) -> bool:
 
 
 def delete_batch(urls: list[str], batch: list[StoredKey]) -> bool:
-    """Delete one batch atomically. False if a key exists with a different index."""
+    """Delete a batch atomically. Return False if a key was changed meanwhile."""
     return _transact(urls, "delete-cas", batch) is not None
 
 

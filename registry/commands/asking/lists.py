@@ -1,4 +1,4 @@
-"""Lists that cover all services, or only those that the token may discover.
+"""Reads lists of all services, or of only those that the token may discover.
 
 If the token may not discover all services, a user at a terminal gets the partial list
 with a note. A script would not see the note, so it must ask for the partial list with
@@ -20,7 +20,7 @@ permitted_option = click.option(
 
 
 class Lists:
-    """Reads lists for one command, and remembers whether any was partial."""
+    """Reads lists for one command, and remembers whether any list was incomplete."""
 
     def __init__(self, output: str, *, permitted: bool) -> None:
         wants_part = permitted or (output != "json" and is_terminal())

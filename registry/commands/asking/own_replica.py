@@ -59,8 +59,8 @@ def tls_context(own: Config, urls: Sequence[str]) -> ssl.SSLContext | None:
     """Return the TLS context for these URLs, or None if none of them uses https.
 
     The context trusts the CAs of SERVICE_REGISTRY_CA_FILE, or else the system's. It
-    also trusts the CA file next to the local replica's certificate, and that
-    certificate itself, which may be self-signed. Raises WrongSetting.
+    also trusts the local replica's certificate, which may be self-signed, and the CA
+    file next to that certificate. Raises WrongSetting.
     """
     context = named_authorities(urls)
     if context is None:

@@ -113,8 +113,8 @@ def target_options[F: Callable[..., object]](
     @wraps(command)
     def checked(**values: object) -> object:
         context = click.get_current_context()
-        # Keep the files in use until the context closes, so that a group's files also
-        # apply to its subcommands.
+        # Keep --token-file and --ca-file in effect until the context closes, so that
+        # the files given to a command group also apply to its subcommands.
         context.with_resource(login_files.in_use(context.params))
         values.pop(login_files.TOKEN)
         values.pop(login_files.CA, None)
@@ -165,9 +165,9 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
             f"the cluster has no leader: {error.message}", error.problem
         )
         return explained.with_hint(f"try: {login_files.command_line('doctor')}")
-    # The client library's errors do not say how to give a token to a command, so add a
-    # hint unless the message already names a token option. The substring below matches
-    # --token-file, and also the token option for a sync's source.
+    # The client library's errors do not say how to give a token to a command. So add a
+    # hint, unless the message already names a token option. The substring below matches
+    # both --token-file and the option for the token of a sync's source.
     is_explained = "-token-file" in error.message
     if f"({TokenRequired.code})" not in error.message:
         return error
@@ -231,9 +231,9 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
     """Read the token for these replicas. Raises WrongSetting if it cannot be used.
 
     ``urls`` must include the member addresses that the replicas have reported. If any
-    address uses https, the token is withheld from the plain http addresses, except
-    those that already got the token with the command's first request. An empty string
-    stands for an unknown address, and is ignored.
+    address uses https, the token is not sent to the plain http addresses. The exception
+    is an http address that already got the token with the command's first request. An
+    empty string in ``urls`` stands for an unknown address, and is ignored.
     """
     memory, known = _command_memory(), [url for url in urls if url]
     try:
@@ -319,8 +319,8 @@ def _cause(asked: list[str], urls: list[str], what: str) -> Cause:
 def _probe_all(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]:
     """Send ``GET /cluster`` to each URL in ``asked``.
 
-    Returns each URL's response, or a short reason for its failure. ``urls`` is the
-    user's full list, which decides which replicas get the token.
+    Returns each URL's response, or a short reason for its failure. ``urls`` holds all
+    the addresses that the user gave. It decides which replicas get the token.
     """
 
     def look(url: str) -> JsonAnswer | str:
@@ -449,8 +449,8 @@ def ask(
             rotation.accepted()
             if has and has not in answer.body:
                 tried.append({"url": url, "detail": NOT_A_REGISTRY})
-            # If the calling code passes its own ``read``, as `snapshot save` does, it
-            # checks for stale data itself.
+            # If the calling code passes its own ``read``, as `snapshot save` does, then
+            # that code must detect stale data itself.
             elif age_ms < OLD_MS or read is not plain_http.read_answer:
                 return answer
             else:

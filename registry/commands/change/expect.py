@@ -51,8 +51,9 @@ def expect(
     """Say how many instances a service should have.
 
     A service that lists fewer than NUMBER instances is degraded. With 0 it may be
-    empty, as a job or a service that scales to zero is. An expectation stays until you
-    remove it, even without instances. It overrides the metadata registry-expect.
+    empty, which suits a job or a service that scales to zero. An expectation stays
+    until you remove it, even if the service has no instances. It overrides the metadata
+    registry-expect.
 
     \b
     Examples:

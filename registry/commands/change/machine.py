@@ -1,4 +1,4 @@
-"""`registry machine`: lists machines, and unlists the instances on a machine."""
+"""`registry machine`: lists machines, and takes a machine's instances off the list."""
 
 from collections.abc import Iterator
 

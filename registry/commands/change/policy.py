@@ -98,7 +98,7 @@ class _PolicyGroup(click.Group):
     def shell_complete(
         self, context: click.Context, incomplete: str
     ) -> list[CompletionItem[str]]:
-        """Suggest services after `edit`, and the commands after a NAME."""
+        """Suggest service names after a subcommand, and subcommands after a NAME."""
         from click.shell_completion import CompletionItem
 
         if context.params.get("name") not in self.commands:
@@ -133,7 +133,7 @@ def policy(context: click.Context, name: str) -> None:
 def show(url: str, output: str, *, every: bool) -> None:
     """Show what the policy sets.
 
-    A pipe gets all fields, with the defaults marked.
+    Piped output has all fields, with the defaults marked.
 
     \b
     Example:
@@ -184,8 +184,9 @@ def set_(
       registry policy shop set policy.json
     """
     try:
-        # `set` replaces any current policy, and the file may come from another service.
-        # That is why ``parsed`` drops the fields ``position`` and ``service_name``.
+        # `set` replaces the current policy, whatever it is, and the file may hold the
+        # policy of another service. That is why ``parsed`` drops the fields
+        # ``position`` and ``service_name``.
         document = parsed(decode(file.read(MAX_FILE_BYTES)))
     except ValueError as error:
         name = getattr(file, "name", "<stdin>")
@@ -404,7 +405,7 @@ def commented(lines: list[str]) -> str:
 
 
 def uncommented(text: str) -> str:
-    """Remove the ``//`` comment lines. No line of JSON can be mistaken for one."""
+    """Remove the ``//`` comment lines. A line of JSON never begins with ``//``."""
     lines = text.splitlines(keepends=True)
     mark = COMMENT.strip()
     return "".join(line for line in lines if not line.lstrip().startswith(mark))
@@ -457,8 +458,9 @@ def _with_release(urls: list[str], document: Document) -> Document:
     if isinstance(wanted, list):
         raise CommandFailed("\n  ".join([INVALID, *wanted]), code=InvalidPolicy.code)
     # Accept the file in three cases: it has no default route, its default route is the
-    # release's own route, or its default route is the one that the release replaced. We
-    # rebuild the replaced route from the conditions that the release's split has kept.
+    # release's own route, or its default route is the one that the release replaced.
+    # The release's split keeps the conditions of the replaced route, so we rebuild that
+    # route from them.
     if default_route(wanted) not in (None, route, Route(subset=split.conditions)):
         raise CommandFailed(
             "nothing was changed: the file's route without a match conflicts with the"
@@ -486,7 +488,7 @@ def _report_shares(urls: list[str], document: Document) -> None:
 
 
 def _warn_of_canary(urls: list[str]) -> None:
-    """Warn if an undo has restored a canary, because no command is watching it."""
+    """Warn if an undo has restored a canary that no command is watching."""
     with suppress(CommandFailed):
         canary = CanaryClient(urls, _name()).read().canary
         if canary is not None and canary.phase == ReleasePhase.RUNNING:

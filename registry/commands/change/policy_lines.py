@@ -34,7 +34,10 @@ def policy_lines(policy: Policy, preview: PolicyPreview | None) -> Iterator[str]
 
 
 def share_lines(preview: PolicyPreview, *, is_compared: bool) -> Iterator[str]:
-    """Show each route's traffic shares, and with ``is_compared`` the current ones."""
+    """Show each route's traffic shares.
+
+    With ``is_compared``, also show the shares that are in force now.
+    """
     policy = Policy(routes=tuple(Route(one.match) for one in preview.routes))
     for route, one in zip(policy.routes, preview.routes, strict=True):
         if shares := _shares(one, is_compared=is_compared):
@@ -42,7 +45,7 @@ def share_lines(preview: PolicyPreview, *, is_compared: bool) -> Iterator[str]:
 
 
 def undoable(changes: Sequence[ChangeOfPolicy]) -> list[int]:
-    """Return the list positions of the changes that `undo` counts, newest first."""
+    """Return the list positions of the changes that can be undone, newest first."""
     return [place for place, one in enumerate(changes[:-1]) if not one.is_automatic]
 
 
@@ -76,8 +79,8 @@ def _pct(pct: float) -> str:
 def retry_notes(name: str, document: object) -> list[str]:
     """Warn if a ``retry`` has only default values, and so has no effect.
 
-    A ``retry`` with all fields was probably copied from a response, and gets no
-    warning.
+    The exception is a ``retry`` that spells out every field. It was probably copied
+    from a response, and gets no warning.
     """
     retry = document.get("retry") if isinstance(document, dict) else None
     is_partial = isinstance(retry, dict) and 0 < len(retry) < len(

@@ -74,7 +74,8 @@ def purge(
     answer = ask("GET", "selected")
     found = answer.read(PurgePreview)
     # Leaked names usually end in a number, and often share their prefix with real
-    # names. So by default, keep the names without a number if they are a minority.
+    # names. So by default, do not purge the names without a number, provided that they
+    # are a minority of the selected names.
     kept = found.unnumbered
     if numbered or (numbered is None and 0 < 2 * kept.count < found.selected.count):
         query["numbered"] = True

@@ -37,7 +37,8 @@ def _refuse_option(_ctx: click.Context, _: click.Parameter, value: str | None) -
 @click.argument("name", shell_complete=service_names)
 @click.argument("host")
 @click.argument("port", type=Count(1, 65535))
-@click.option(  # `registry run` has these options, so people try them here.
+# `registry run` has these options, so people also try them with this command.
+@click.option(
     "--name", "--host", "--port",
     "_", hidden=True, expose_value=False, is_eager=True, callback=_refuse_option,
 )  # fmt: skip
@@ -93,14 +94,17 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
     impact = impact_of(urls, (target for target, _ in done)).with_callers(urls)
     _show_done(done, "deregistered", impact, as_list=every, output=output)
     advice = _register_again(impact.lost[0]) if impact.lost else ""
-    # The response has a warning only if a sync had created the registration. The user
-    # must not register such a copy again by hand.
+    # The response has a warning only if the registration was a copy that a sync had
+    # created. The user must not register that instance again by hand.
     is_copy = any(answer.texts("warnings") for _, answer in done)
     impact.warn("Its sync brings it back" if is_copy else advice)
 
 
 def _has_ended(urls: list[str], service_id: str) -> bool:
-    """True if the registry remembers this id, which means an earlier try removed it."""
+    """True if the registry still knows this id.
+
+    That means that an earlier try has already removed the registration.
+    """
     path = path_of("instances", service_id, consistent="true")
     return ask(urls, "GET", path, absent=404, has="status").status != 404
 

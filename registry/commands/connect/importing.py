@@ -43,7 +43,8 @@ if TYPE_CHECKING:
 
 ARGUMENT = "EARLIER_URL"
 _LOGIN = re.compile(r"(?P<scheme>https?://)?(?P<login>[^/]*)@(?P<rest>[^@]*)")
-# Split only at a comma before the next URL, as a password may contain commas.
+# Split at a comma only if the next URL follows it, because a password may contain
+# commas.
 _NEXT_URL = re.compile(r"\s*,\s*(?=https?://|$)")
 _CONSULS_PAGE = re.compile(r"/ui/(#|[^/@]+/(services|nodes|overview)\b)[^@]*$")
 
@@ -143,15 +144,15 @@ def import_(
     if source.peers:
         warn(f"only {source.name} is asked, as Eureka's peers have the same list")
     if not source.kind:
-        # The kind to assume if the source does not respond. With a login or
-        # --both-ways, assume Eureka: the kind EARLIER rejects both options, and that
-        # error would hide the real problem.
+        # ``silent`` is the kind of source to assume if the source does not respond. If
+        # the user gave a login or --both-ways, assume Eureka. The kind EARLIER would
+        # reject either of these, and that error would hide the real problem.
         silent = EUREKA if source.login or both_ways else EARLIER
         with waiting_for(f"an answer from {source.name}"):
             kind = asyncio.run(connecting.recognise(source, tls, silent))
         source = replace(source, kind=kind)
     if source.kind == EARLIER:
-        # Parse again, to reject a URL with a login.
+        # Parse again, to reject a URL that contains a user or password.
         source = parse_source(earlier, EARLIER)
         if both_ways:
             raise failures.WrongSetting(
@@ -214,8 +215,8 @@ def parse_source(text: str, kind: str) -> Source:
 
 def _parse_one(text: str, kind: str) -> Source:
     if kind in ("", CONSUL) and _CONSULS_PAGE.search(text):
-        # Do not just use the host of this dashboard URL: the page may show a datacenter
-        # other than the one to which that host belongs.
+        # Do not just use the host of this dashboard URL. The host may belong to one
+        # datacenter while the dashboard shows another.
         raise failures.WrongSetting(
             f"{ARGUMENT} is a page of Consul's dashboard: name an agent of that"
             " datacenter, without /ui and what follows"

@@ -229,8 +229,9 @@ async def _acquire(contender: Contender, urls: list[str], options: _Options) -> 
 def _not_granted(error: RegistryError, options: _Options) -> int:
     """Return the exit code if another process holds the lock, or raise CommandFailed.
 
-    A refusal during the lock delay counts as an error. In that period the lock has no
-    holder, so no machine would run the job.
+    After some losses, a lock is not granted for a while (the lock delay). A refusal in
+    that period counts as an error, because the lock has no holder, and so no machine is
+    running the job.
     """
     code = getattr(error, "code", "")
     if isinstance(error, LockHeld) and code == "lock_held":
@@ -305,13 +306,16 @@ async def _first_of(*events: Awaitable[object]) -> None:
 def _stderr_is_terminal() -> bool:
     """True if stderr is a terminal.
 
-    Under cron it is False, and cron sends any output by mail.
+    Under cron, stderr is not a terminal, and cron sends all output by mail.
     """
     return os.isatty(2)
 
 
 def _end_by_ctrl_c(program: GuardedProgram) -> None:
-    """Die by SIGINT, which is the only way to stop a calling shell's loop or script."""
+    """Die by SIGINT.
+
+    Only then does the shell that started us stop its loop or script.
+    """
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     if program.has_kept_ctrl_c:
         # The terminal sent SIGINT only to the command's process group, so send it to

@@ -162,9 +162,9 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
     fields = instance_fields(given)
     source = click.get_current_context().get_parameter_source("drain_s")
-    # With None, the drain lasts from MIN_DRAIN_S to MAX_DRAIN_S, depending on when the
-    # port becomes idle. --elect uses a fixed drain time instead, because a service has
-    # no leader while its former leader drains.
+    # If ``drain_s`` is None, the drain lasts between MIN_DRAIN_S and MAX_DRAIN_S,
+    # depending on when the port becomes idle. --elect uses a fixed drain time instead,
+    # because a service has no leader while its former leader drains.
     if source is ParameterSource.DEFAULT and not elects:
         fields["drain_s"] = None
     fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")
@@ -324,9 +324,9 @@ async def _serve(
 
 
 def _cache_dir() -> str:
-    """Return the folder that caches replica addresses.
+    """Return the folder in which replica addresses are cached.
 
-    It is the proxy's cache folder.
+    The proxy uses the same folder for its cache.
     """
     from registry.client.watching.list_files import default_folder
 
@@ -345,8 +345,8 @@ async def _drain(port: int, ended: asyncio.Future[int], within_s: float) -> None
 
 
 def _is_crash(code: int, received: set[int]) -> bool:
-    # ``code`` is -N if signal N has ended the program, or 128 + N if the program is a
-    # shell and signal N has ended the shell's command.
+    # ``code`` is -N if the program died from signal N. It is 128 + N if the program is
+    # a shell whose command died from signal N.
     was_signalled = -code in received or code - 128 in received
     return code != 0 and not was_signalled and received.isdisjoint(STOP_SIGNALS)
 

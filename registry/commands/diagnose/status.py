@@ -256,8 +256,8 @@ def _moments(urls: list[str], *, as_json: bool) -> Iterator[Frame]:
         current = current_urls(now.state, urls)[:1] if is_shown else []
         yield replace(now, as_json=as_json, services=headlines.ask(current))
         time.sleep(max(0.0, now.at_s + REFRESH_S - time.monotonic()))
-        # Clear this moment's ``before``, or the chain of all earlier moments would stay
-        # in memory.
+        # Clear ``before`` in the ``Moment`` that we keep. Otherwise the chain of all
+        # earlier moments would stay in memory.
         before = replace(now, before=None)
         try:
             now = replace(_moment(urls), before=before)

@@ -1,8 +1,8 @@
 """`registry why`: asks every replica, and merges their explanations.
 
 In a terminal, the output begins with the service's state, and groups instances with the
-same cause. Scripts search the output for an instance's line, so a pipe gets one line
-for each instance, and the state goes to stderr.
+same cause. Scripts search the output for an instance's line, so piped output has one
+line for each instance, and the state goes to stderr.
 """
 
 import re
@@ -108,8 +108,8 @@ def why(query: str, url: str, output: str) -> None:
             silent[node_id] = error.message
     if not answers:
         raise all_silent(silent)
-    # Take the services' states from only one replica. Their texts contain ages, which
-    # differ between replicas, so they cannot be merged.
+    # Take the services' states from only one replica. The states cannot be merged,
+    # because their texts contain ages, and these ages differ between replicas.
     newest = max(answers.values(), key=lambda a: (a.replica.index, bool(a.states)))
     states = causes_first(_states_in(newest))
     say_causes(_with_causes([newest, *answers.values()]))
@@ -183,7 +183,7 @@ def _calls_text(state: ServiceHealth) -> str:
 
 
 def _note_states(states: Sequence[ServiceHealth]) -> None:
-    """Print the states to stderr. In a pipe, stdout has only lines about instances."""
+    """Print the states to stderr, so that piped stdout has only instance lines."""
     for one in states[:MAX_DESCRIBED]:
         if one.health != HealthState.HEALTHY or one.slow:
             note(*state_lines(one, with_advice=True))
@@ -369,7 +369,7 @@ def _condensed(
 
 
 def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
-    """Reword a finding to match the printed states, and drop its cause's code."""
+    """Reword a finding to match the printed states, and remove the cause's code."""
     if not (found := _AFTER_TIME.fullmatch(finding.text)):
         return finding
     what, cause, advice = found[1], cause_text(found[2]), finding.advice
@@ -412,7 +412,7 @@ def link_line(datacenter: str, state: str, age_s: float) -> str:
 def check_words(check: NamedCheck) -> str:
     """Describe a named check's state.
 
-    A check with no result yet is not called failed.
+    A check that has no result yet is not described as failing.
     """
     if check.state != CheckState.FAILING:
         return f"is {plain(check.state)}"
@@ -448,9 +448,10 @@ def _older_registrations(one: Found, where: str) -> Iterator[str]:
 
 
 def _checks(one: Found, where: str, *, is_asked_for: bool) -> Iterator[str]:
-    """Yield an instance's checks if it is unhealthy or starting, or was asked for.
+    """Yield an instance's checks if they matter.
 
-    A probed check with a stored response body is yielded in any case.
+    They matter if the instance is unhealthy or starting, or if the user asked about
+    this instance. A probed check with a stored response body is yielded in any case.
     """
     who = f"{where} ({plain(one.service_id)})"
     checks_matter = is_asked_for or one.status in _CHECKS_MATTER
@@ -459,8 +460,8 @@ def _checks(one: Found, where: str, *, is_asked_for: bool) -> Iterator[str]:
             name = f" {plain(probe.check_id)}" if probe.check_id else ""
             yield "\n".join((f"- check{name} of {who}:", *probe_lines(probe)))
     if is_terminal() and not is_asked_for:
-        # Skip the TTL checks: each one that does not pass is already shown as a
-        # finding.
+        # Skip the TTL checks, because a TTL check that does not pass is already shown
+        # as a finding.
         return
     for check in one.checks or ():
         if checks_matter and check.kind == REPORTED_KIND:

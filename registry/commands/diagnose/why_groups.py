@@ -70,7 +70,7 @@ def grouped(
 
 
 def warnings_once(findings: Iterable[Finding]) -> list[str]:
-    """Describe each warning about requests once: who sent them, and when last."""
+    """Describe each warning once, with who sent the requests and when they last did."""
     odd: list[str] = []
     groups: dict[tuple[str, str], list[re.Match[str]]] = {}
     for one in findings:

@@ -138,7 +138,7 @@ def _lines(root: click.Command) -> list[str]:
 
 
 def _shell_prefix(line: str, typed: str) -> str:
-    """Return the start of ``typed`` that the shell treats as separate words.
+    """Return the prefix of ``typed`` that the shell has split off as other words.
 
     For example, bash splits HOST:PORT at the colon, so the result is ``HOST:``.
     """

@@ -126,9 +126,10 @@ class LoginInUse:
         self._is_elsewhere = False
 
     def header(self, url: str) -> dict[str, str]:
-        """Return the Authorization header for a replica, or {} for another cluster.
+        """Return the Authorization header for the replica at ``url``.
 
-        Raises OSError or LoginExpired.
+        Return {} if that replica belongs to another cluster. Raises OSError or
+        LoginExpired.
         """
         is_ambiguous = is_loopback(urlsplit(url).hostname or "")
         if is_ambiguous and self._cluster_at(url) != self._login.cluster:
@@ -181,5 +182,5 @@ class LoginInUse:
 
 
 def find(urls: Sequence[str]) -> Login | None:
-    """Return the login that was made for all of these addresses."""
+    """Return the saved login whose addresses include all of ``urls``, or None."""
     return next((login for login in read() if set(urls) <= set(login.urls)), None)

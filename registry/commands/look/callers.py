@@ -66,9 +66,10 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         return
     found = answer.read(ServiceCallers)
     state = None if found.state == "unknown" else state_of(urls, name)
-    # Print the state without the callers, because the table below lists them. In a
-    # pipe, also print the first line of earlier releases' output, because scripts parse
-    # that line. It may say "up" for a degraded service.
+    # Print the state without the callers, because the table below lists them. If the
+    # output is piped, also print the line with which earlier releases began their
+    # output, because scripts parse that line. That line may say "up" for a degraded
+    # service.
     if state and (is_terminal() or state.health == HealthState.DEGRADED):
         say_state(state, with_callers=False, traffic=found.traffic)
     if not (state and is_terminal()):
@@ -159,7 +160,7 @@ def _traffic_text(traffic: Traffic) -> str:
 
 
 def _notes(found: ServiceCallers) -> Iterator[str]:
-    """Yield notes about callers that the tables omit, or the registry may not know."""
+    """Yield notes about callers that are missing from the tables, or may be unknown."""
     for one in found.callers:
         if there := one.services_at_address:
             yield f"Services at {one.name}: {some_of(there, len(there))}."

@@ -29,8 +29,8 @@ READ_TIMEOUT_S = 3.0
 MAX_NAMED = 5
 UNKNOWN = "it is unknown whether a service is down"
 NO_OUTAGES = OutageList([], 0, [], 0, None)
-# A fallback response. It parses as ``ServiceCallers`` with all fields empty, even the
-# state.
+# A fallback response. It parses into a ``ServiceCallers`` whose fields are all empty,
+# even ``state``.
 NO_CALLERS = JsonAnswer(HTTPStatus.OK, {"notes": []})
 _REMARKS = {
     "crashing": "; it keeps crashing",
@@ -73,7 +73,7 @@ def callers_of(
 
 
 def down_lines(down: DownService, *, is_dismissed: bool = False) -> list[str]:
-    """Describe an outage: its start, its cause, and in the last line its callers."""
+    """Describe an outage's start and cause. The last line names the callers."""
     since = f"since {down.since} ({plain(ago(down.since))})"
     cause = without_codes(down.cause) or "nothing is listed"
     where = f"{down.address}: " if down.address else ""
@@ -94,7 +94,7 @@ def outage_lines(found: ServiceCallers) -> list[str]:
 
 
 def unknown_lines(asked: UnknownName) -> list[str]:
-    """Describe an unknown name: the most similar known name, and its callers."""
+    """Describe an unknown name, with its callers and the most similar known name."""
     nearest = f"; the nearest name is {asked.nearest}" if asked.nearest else ""
     names = caller_names(asked.callers, asked.caller_count)
     return [

@@ -117,8 +117,8 @@ def _print(
 ) -> None:
     """Print rows.
 
-    In a terminal, the id column moves to the right of the address. In a pipe, the
-    columns keep their order, because scripts rely on it.
+    In a terminal, the id column moves to the right of the address. In piped output, the
+    columns keep their order, because scripts rely on that order.
     """
     if not is_terminal():
         print_table(columns, rows)

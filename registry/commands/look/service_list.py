@@ -1,6 +1,6 @@
 """`registry services` without a name: all services, those with problems first.
 
-A terminal shows the services' states. A pipe gets the same columns as in earlier
+A terminal shows the services' states. Piped output has the same columns as in earlier
 releases, and the problems go to stderr. A terminal also gets that older format if the
 replicas are too old to report states.
 """
@@ -189,7 +189,7 @@ def _show_states(
     listed: Sequence[ServiceCounts] | None, states: HealthList, outages: OutageList,
     limit: int, *, every: bool = False, wide: bool,
 ) -> None:  # fmt: skip
-    """Describe the first few problems, and print a row for every other service.
+    """Describe the first few troubled services, and print a row for each of the rest.
 
     ``listed`` is None if the token may not list all services.
     """

@@ -47,7 +47,7 @@ class ServiceState:
 
     @property
     def can_be_called(self) -> bool:
-        """True if calls find an instance."""
+        """True if the service has an instance that can take calls."""
         return self.healthy > self.forced_open
 
 
@@ -82,7 +82,8 @@ class Impact:
 
     # One registration of each service that cannot be called now.
     lost: tuple[Target, ...] = ()
-    # The total number of such services, if ``lost`` lists only some.
+    # The total number of services that cannot be called, if ``lost`` lists only some of
+    # them.
     count: int = 0
     # If the services' state could not be fetched: a message that says why.
     unknown: str = ""
@@ -93,8 +94,8 @@ class Impact:
     # For each service in ``kept`` that has failed over: the datacenter that now takes
     # its calls.
     failed_over: Mapping[str, str] = field(default_factory=dict)
-    # Maps a service in ``lost`` to the failover service that now takes its calls, as
-    # its policy says.
+    # For each service in ``lost`` whose policy has a failover: the failover service
+    # that now takes its calls.
     sent_to: Mapping[str, str] = field(default_factory=dict)
 
     def with_callers(self, urls: list[str]) -> Impact:
@@ -179,7 +180,7 @@ def impact_of(urls: list[str], targets: Iterable[Target]) -> Impact:
 
 
 def impact_on_host(host: str, answer: HostWritten) -> Impact:
-    """Read the services' state from the response to a host's drain or undrain."""
+    """Read the affected services from the response to a host's drain or undrain."""
     names, count = answer.none_healthy, answer.none_healthy_count
     if names is UNSET or count is UNSET:
         text = f"it is unknown if the services on {host} have healthy instances now"

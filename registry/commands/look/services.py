@@ -1,8 +1,8 @@
 """`registry services` and `history`: what is registered, what is down, what changed.
 
-Scripts read the columns of a pipe by position. So a pipe gets the same columns as in
-earlier releases, and outages go to stderr. Only a terminal gets the tables that are
-made for people.
+Scripts read the columns of piped output by position. So piped output has the same
+columns as in earlier releases, and outages go to stderr. Only a terminal gets the
+tables that are made for people.
 """
 
 from fnmatch import fnmatchcase
@@ -161,7 +161,8 @@ def services(
         say(f"no instance {'matches' if pattern else 'is troubled'}", err=True)
     if any(one.separate for one in instances):
         _explain_shared(urls, name)
-    if shows_state:  # The state's headline has already given the number of instances.
+    # The headline about the service's state has already given the number of instances.
+    if shows_state:
         if state and (state.problems or state.others):
             more = "--all shows all instances, and " * bool(state.others and not every)
             note(f"{more}`registry why {name}` says what to do")
@@ -297,7 +298,8 @@ def _piped_change(one: Transition) -> tuple[object, ...]:
 
 
 def _change_row(change: Transition, *, wide: bool) -> dict[str, object]:
-    # A policy change has no address and no status. Its cause describes it.
+    # A policy change has no address and no status. Its ``cause`` field says what has
+    # changed.
     has_address = bool(change.host)
     return {
         "address": address_of(change) if has_address else "(service)",

@@ -95,7 +95,7 @@ class Headlines:
         self._questions = [self._of_states, self._of_outages]
 
     def ask(self, urls: list[str]) -> Headline:
-        """Return the line; it is empty if there is nothing to say."""
+        """Return the headline; it is empty if there is nothing to say."""
         while urls and self._questions:
             try:
                 return self._questions[0](urls)
@@ -129,7 +129,7 @@ class Headlines:
 
 
 def colour_of(state: ServiceHealth, traffic: Traffic | None = None) -> str:
-    """Return a service's headline colour. With many errors it is never green."""
+    """Return a service's headline colour, which is never green if many calls fail."""
     colour = COLOURS.get(HealthState.DEGRADED if state.slow else state.health, "")
     has_many_errors = traffic and traffic.error_ratio >= MANY_ERRORS
     return "" if colour == "green" and has_many_errors else colour
@@ -143,7 +143,10 @@ def headline_of(state: ServiceHealth) -> str:
 
 
 def details_of(state: ServiceHealth) -> str:
-    """Describe a service's problems for a table cell; if none, its last change."""
+    """Describe a service's problems for a table cell.
+
+    If the service has no problem, describe its last change instead.
+    """
     parts = [
         state.summary if p.code == "too_few" else _joined(p.text, _cause(p.cause))
         for p in state.problems
@@ -224,7 +227,7 @@ def _label(state: ServiceHealth) -> str:
 
 
 def say_causes(states: Sequence[ServiceHealth]) -> None:
-    """Print the likely causes of these states. In a pipe, they go to stderr."""
+    """Print the likely causes of these states. With piped output, use stderr."""
     victims: dict[str, list[tuple[ServiceHealth, LikelyCause]]] = {}
     for one in states:
         if cause := one.likely_cause:
@@ -247,7 +250,7 @@ def say_causes(states: Sequence[ServiceHealth]) -> None:
 def causes_first(states: Sequence[ServiceHealth]) -> list[ServiceHealth]:
     """In a terminal, move the services that are likely causes to the front.
 
-    A pipe keeps the original order.
+    Piped output keeps the original order.
     """
     causes = {one.likely_cause.service_name for one in states if one.likely_cause}
     if not is_terminal():
@@ -282,8 +285,8 @@ def descriptions(states: Sequence[ServiceHealth], limit: int) -> list[Descriptio
 
     Services with the same cause are merged only if they have the same owner and
     runbook. If there are more than ``limit`` descriptions, first choose one description
-    for each cause. Then fill up to ``limit`` with descriptions that have the same
-    causes, but other owners.
+    for each cause. Then add descriptions with the same causes but other owners, until
+    there are ``limit`` descriptions.
     """
     incidents = _incidents(states)
     sizes = Counter(incidents.values())
@@ -305,7 +308,8 @@ def descriptions(states: Sequence[ServiceHealth], limit: int) -> list[Descriptio
 def _incidents(states: Sequence[ServiceHealth]) -> dict[str, object]:
     """Map each service's name to a value that identifies its incident.
 
-    Services get the same value if the same problems began for them within one minute.
+    Services get the same value if they have the same problems, and these problems began
+    within one minute of each other.
     """
     times = ((_began_s(one), one) for one in states)
     began: dict[object, float] = {}
@@ -330,7 +334,7 @@ def _began_s(state: ServiceHealth) -> float:
 def say_state(
     state: ServiceHealth, *, with_callers: bool = True, traffic: Traffic | None = None
 ) -> None:
-    """Describe a service above a command's result; in a pipe, on stderr."""
+    """Describe a service above a command's result. With piped output, use stderr."""
     say_causes([state])
     lines = state_lines(state, with_callers=with_callers)
     say_problem(lines, colour_of(state, traffic), err=not is_terminal())

@@ -37,7 +37,8 @@ COLUMNS = ("time", "replica", "who", "from", "result", "request", "details")
 def audit(url: str, output: str, **wanted: object) -> None:
     """Show recent changes and refusals at all replicas, newest first.
 
-    It needs an administrator, and exits with 1 if a replica's records are missing.
+    It needs an administrator's token, and exits with 1 if a replica's records are
+    missing.
 
     \b
     Examples:

@@ -18,7 +18,7 @@ def new_key() -> str:
 
 
 def read_keys(raft_key_file: Path) -> str:
-    """Return the content of the read replicas' key file."""
+    """Derive the content of the read replicas' key file from the Raft key file."""
     from cluster.errors import ConfigError
     from cluster.transport.keys import key_file_text, read_keys_text
 

@@ -146,7 +146,10 @@ def _remind_of_peers() -> None:
 
 
 def _add(urls: list[str], node_id: str, wait_s: float) -> JsonAnswer:
-    """Add a member. With ``wait_s``, raise Unavailable unless it is a voter in time."""
+    """Add a member.
+
+    With ``wait_s``, raise Unavailable if the member does not become a voter in time.
+    """
     answer = ask(urls, "PUT", _path(node_id), has="members")
     if wait_s:
         with waiting_for(f"{node_id} to catch up, for up to {wait_s:g} s"):

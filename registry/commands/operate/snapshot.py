@@ -45,8 +45,8 @@ if TYPE_CHECKING:
 
 CATCHING_UP = "this replica had an empty disk and was still catching up"
 PIECE_BYTES = 256 * 1024
-# How long we wait for the next chunk of a snapshot download. The replica's own timeout
-# is shorter.
+# How long we wait for the next chunk of a snapshot download. The replica that sends the
+# snapshot has a shorter timeout.
 SILENT_S = 60.0
 STALE_HEADER = "X-Registry-Stale"
 WHY_LEFT_OUT = (
@@ -62,7 +62,10 @@ END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
 class StrictPath(click.Path):
-    """A path that is refused if it suggests an unset variable or a missing volume."""
+    """A path option that detects an unset shell variable or a missing volume.
+
+    It refuses a path that suggests one of these mistakes.
+    """
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
@@ -91,7 +94,7 @@ def snapshot() -> None:
 
 
 def _note(text: str) -> None:
-    """Write a remark to stderr, beside the result."""
+    """Write a note to stderr, in addition to the command's result."""
     say(f"note: {text}", err=True)
 
 
@@ -183,9 +186,9 @@ def _inspect_all(directory: Path, *, output: str) -> None:
 def newest(directory: Path) -> None:
     """Print the name of the newest snapshot in DIRECTORY.
 
-    The content decides, not the time in the name, because a clock may have been wrong.
-    The exit code is 1 if this version cannot restore the file, or if the files do not
-    tell which is the newest.
+    The files' content decides which is the newest, not the time in their names, because
+    a clock may have been wrong. The exit code is 1 if this version cannot restore the
+    file, or if the files do not tell which is the newest.
 
     \b
     Example:
@@ -397,8 +400,8 @@ def save(
     disk and verified. If FILE is a directory, the snapshot is saved in it, and is named
     by the time.
 
-    An existing file is replaced. But if that file has later writes or is from another
-    cluster, it is kept under a second name.
+    An existing FILE is replaced. But if the old file has later writes or is from
+    another cluster, the old file is kept under a second name.
 
     If the replicas are newer than this command, the command may be able to verify only
     the checksums.
@@ -435,7 +438,8 @@ def save(
         else:
             urls = parse_urls(url)
             path, summary = _download(urls, path, settle, stale=stale)
-            # A snapshot without its keys or tokens must not count as a backup.
+            # A snapshot that lacks the key-value store or the tokens must not count as
+            # a backup.
             if not summary.left_out:
                 _confirm(urls)
     file = file / path.name if is_named else file
@@ -480,7 +484,7 @@ def _replace(path: Path, _: Path, summary: Summary) -> Path:
 
 
 def _check_not_empty(directory: Path, *, not_first: bool) -> None:
-    """Warn of an empty directory, or refuse it: its volume may be unmounted."""
+    """Warn of an empty directory, or refuse it: its volume may not be mounted."""
     from registry.replication import backups
 
     if not backups.names_in(directory):
@@ -565,7 +569,7 @@ def _confirm(urls: list[str]) -> None:
 
 
 def _save_details(file: Path, pruned: Pruned | None) -> dict[str, object]:
-    """Return the JSON fields of `save` that are not about the file's content."""
+    """Return the fields of `save`'s JSON output that do not describe the content."""
     details: dict[str, object] = {"file": str(file)}
     if pruned is not None:
         details["kept"] = pruned.own
@@ -632,9 +636,9 @@ def restore(file: Path, directory: Path) -> None:
     """Begin a new cluster with the catalog in FILE.
 
     If FILE is a directory, its newest snapshot is used, as `newest` finds it. The data
-    directory must be empty. Start one replica on it, and the others on empty
-    directories. They get the catalog from the first replica. All registrations are
-    kept, and each lease starts again.
+    directory must be empty. After the restore, start one replica on that directory, and
+    the others on empty directories. The others get the catalog from the first replica.
+    All registrations are kept, and each lease starts again.
 
     \b
     Example:
@@ -659,7 +663,7 @@ def restore(file: Path, directory: Path) -> None:
 
 
 def _warn_of_others(directory: Path) -> None:
-    """Warn if the peers in this machine's settings have a cluster already."""
+    """Warn if the peers named in this machine's settings already have a cluster."""
     try:
         begin_notices()
         others = peers_with_data()
@@ -682,8 +686,8 @@ def _warn_of_others(directory: Path) -> None:
 def recover(directory: Path, *, yes: bool) -> None:
     """Begin a new cluster with the data of one surviving replica.
 
-    Use this only if the disks of a majority are permanently lost. If you can get the
-    disks back, start those replicas instead, and nothing is lost.
+    Use this only if a majority of the replicas have permanently lost their disks. If
+    you can get the disks back, start those replicas instead, and nothing is lost.
 
     \b
     Example:

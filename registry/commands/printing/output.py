@@ -181,8 +181,8 @@ def address_of(one: _Addressed) -> str:
 
 def plain(value: object) -> str:
     """Render a value as one line."""
-    # This truth test also catches msgspec's UNSET, so we need not import msgspec. Some
-    # commands have no other use for msgspec.
+    # The test ``not value`` is also true for msgspec's UNSET, so we need not import
+    # msgspec here. Some commands would otherwise load msgspec only for this.
     if not value and not isinstance(value, int | float):
         return "-"
     if isinstance(value, bool):

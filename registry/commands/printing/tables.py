@@ -206,7 +206,8 @@ def _narrowed(table: Sequence[_Row], width: int) -> list[int]:
     """Return the widths of the columns, as narrow as they can be.
 
     If only a few cells of one column make the table too wide, these cells do not count
-    for the column's width. In their rows, the following cells move to the next line.
+    for the column's width. The cells that follow such a wide cell move to the next
+    line.
     """
     lengths = _lengths(table)
     widths = [max(column) for column in lengths]

@@ -53,8 +53,8 @@ def drill(
 
     It writes, reads, watches and holds leases while faults happen. Cause the faults
     yourself, or give a COMMAND, in which {leader} and {host} stand for the leader's id
-    and host. Exit codes: 0 passed, 1 a lost write, a stale read or an early expiry, 3
-    unknown.
+    and host. The exit code is 0 if the test passed, and 3 if the result is unknown. It
+    is 1 after a lost write, a stale read or an early expiry.
 
     \b
     Examples:

@@ -48,7 +48,7 @@ def prepare(urls: list[str], prefix: str, permissions: Sequence[str]) -> Cluster
     try:
         return _prepare(urls, prefix, permissions)
     except CommandFailed as error:
-        # Exit code 1 is reserved for a failed test, so use 2.
+        # Exit code 1 is reserved for a failed test, so exit with code 2 instead.
         if error.exit_code == CommandFailed.exit_code:
             raise WrongSetting(error.message, error.problem) from None
         raise

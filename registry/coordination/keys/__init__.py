@@ -1,1 +1,1 @@
-"""Writes, consistent reads and watches of keys and sessions."""
+"""Handles the writes, consistent reads and watches for keys and sessions."""

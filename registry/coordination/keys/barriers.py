@@ -14,9 +14,10 @@ from registry.ports import Consensus
 from registry.replication.shared import Shared
 
 # A barrier is delayed to gather more readers, but only if at least this many readers
-# were waiting.
+# were waiting when the last barrier ended.
 CROWD = 8
-# The delay ends when this fraction of the last barrier's readers is waiting again.
+# The delay ends once the number of waiting readers reaches this fraction of the number
+# that were waiting when the last barrier ended.
 ENOUGH_SHARE = 0.9
 # If too few readers join, the delay lasts as long as the last barrier took, but stays
 # within these bounds.
@@ -48,7 +49,8 @@ class SharedBarriers:
     def barrier(self, deadline_s: float) -> asyncio.Future[None]:
         """Wait until this replica has applied every write acknowledged so far.
 
-        The future fails like ``Consensus.barrier``, at the first reader's deadline.
+        The future fails with the same errors as ``Consensus.read_barrier``. Its
+        deadline is that of the first reader that joined the barrier.
         """
         if self._next is None:
             self._next, self._joined = Shared(), 0

@@ -83,7 +83,7 @@ class Folders:
         return total
 
     def _within(self, prefix: str) -> list[_Scope]:
-        """Return the reader's visible parts of the tree below ``prefix``."""
+        """Return the parts of the tree below ``prefix`` that the reader may see."""
         if any(not one.is_single and one.covers(prefix) for one in self._scopes):
             return [_Scope(prefix, is_single=False)]
         return [one for one in self._scopes if one.stem.startswith(prefix)]

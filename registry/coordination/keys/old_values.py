@@ -1,10 +1,11 @@
 """Limits the memory that slow responses use by holding on to replaced values.
 
 A large response shows the keys as of one moment, and keeps their values in memory until
-its client has read them. When a value is replaced or deleted, its size is counted if a
-response in progress could hold it. A response is aborted once more than ``MAX_BYTES``
-have been counted since it began. So the oldest responses are aborted first, and all
-responses together stay within the limit.
+its client has read them. When a value is replaced or deleted, and a response in
+progress could still hold it, the value's size is added to a counter. A response is
+aborted once the counter has grown by more than ``MAX_BYTES`` since the response began.
+So the oldest responses are aborted first, and all responses together stay within the
+limit.
 """
 
 from collections.abc import Callable, Iterator
@@ -39,7 +40,10 @@ class OldValues(KeysListener):
 
     @contextmanager
     def holding(self, prefix: str, cut_off: Callable[[], None]) -> Iterator[None]:
-        """Track a response with keys of this prefix. ``cut_off`` must abort it."""
+        """Track a response that holds keys with this prefix.
+
+        ``cut_off`` is a function that must abort the response.
+        """
         holder = _Holder(prefix, self._counted_bytes, cut_off)
         self._holders[holder] = None
         self._newest_at = self._keys.store.keys_changed_at

@@ -1,4 +1,4 @@
-"""Copies of key trees, shared by all readers of a prefix until a key in it changes.
+"""Copies of key trees. All readers of a prefix share a copy until the tree changes.
 
 A tree may have 500,000 keys. The only step that does not yield to the event loop is
 copying its list of pairs, which takes a few milliseconds. All other work runs on that
@@ -25,8 +25,8 @@ from registry.state.keys.store import Store
 # The memory limit for all copies of trees, and for the responses rendered from them. An
 # outdated copy still counts while it is in use.
 MAX_BYTES = 64 * MIB
-# When a copy of a tree and its rendered responses grow beyond this size, new readers
-# get a new copy.
+# New readers get a new copy of a tree once the old copy, together with its rendered
+# responses, has grown beyond this size.
 MAX_TREE_BYTES = MAX_BYTES // 4
 # A tree up to this size is never refused, and is copied without first yielding to the
 # event loop.
@@ -52,11 +52,14 @@ class Tree:
         self.newest_at = 0
         self.is_scanned = False
         self._highest = chain(_highest(self.pairs), store.stamps_within(prefix))
-        # The responses that protocols have rendered from this copy.
+        # The responses that have been rendered from this copy of the tree, for reuse.
         self.renderings: dict[Hashable, Any] = {}
 
     def scan(self) -> Iterator[None]:
-        """Compute ``newest_at`` in steps. Concurrent callers share the work."""
+        """Compute ``newest_at`` in steps.
+
+        Tasks that call this at once share the work.
+        """
         for position in self._highest:
             self.newest_at = max(self.newest_at, position)
             yield
@@ -115,8 +118,9 @@ class Trees:
                     pass
         # If the tree changed during the scan, the store may have recorded deletions
         # that are newer than this copy of the tree. In that case, return ``began_at``,
-        # the whole store's log position before the scan. That position is at least the
-        # copy's true position, and lower than the position of the next change.
+        # the whole store's log position before the scan. ``began_at`` is at least the
+        # position of the copy's last change, and lower than the position of the first
+        # change that the copy lacks.
         return tree, began_at if tree.change.done() else self.position(tree)
 
     @contextmanager

@@ -10,7 +10,7 @@ class KeyMeter(KeysListener):
 
     def __init__(self, keys: KeysMachine) -> None:
         self._keys = keys
-        # The ids of the sessions that can never end, oldest first.
+        # The ids of the sessions that never expire, oldest first.
         self._endless: dict[str, None] = {}
         self.keys_restored()
         keys.listen(self)
@@ -28,7 +28,7 @@ class KeyMeter(KeysListener):
                 self._endless[session_id] = None
 
     def endless_sessions(self) -> list[Session]:
-        """Return the sessions that can never end, oldest first."""
+        """Return the sessions that never expire, oldest first."""
         return list(map(self._keys.store.sessions.__getitem__, self._endless))
 
     def usage(self) -> KeyUsage:

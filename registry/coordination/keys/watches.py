@@ -14,7 +14,7 @@ from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.store import common_prefix
 
 # How often to check that this replica is in contact with the leader. The check runs
-# while any waiting read refuses stale data.
+# only while a read is waiting that does not accept stale data.
 CHECK_LEADER_EACH_S = 0.2
 
 

@@ -144,7 +144,10 @@ class KeyWrites(KeysListener):
         return report
 
     async def delete_tree(self, prefix: str, deadline_s: Callable[[], float]) -> None:
-        """Delete a tree. A large one takes several commands, each with a deadline."""
+        """Delete a tree of keys.
+
+        A large tree takes several commands, and each command has its own deadline.
+        """
         whole = Transact(operations=(Operation(Verb.DELETE_TREE, prefix),))
         some = Transact(operations=(Operation(Verb.DELETE_SOME, prefix),))
         has_begun, why = False, "other clients keep adding keys"
@@ -220,7 +223,7 @@ class KeyWrites(KeysListener):
     def within_limits(self, code: Code) -> Code:
         """Raise the error that a result code stands for.
 
-        If it has none, return the code.
+        If the code stands for no error, return the code.
         """
         if code is not Code.OK and (error := _error(code, self._keys)):
             raise error
@@ -248,7 +251,7 @@ class KeyWrites(KeysListener):
             amount = 1 if limit is Limit.KEYS else max(1, more_bytes)
             if quotas.may_use_reserve(limit, user, thing, amount):
                 # The store allows extra space for locks, and any user can fill that
-                # space. So add the quota's reserve on top of the space for locks.
+                # space. So add the quota's reserve on top of that extra space.
                 room_pct = with_reserve(command.room_pct) + limits.reserve_pct
                 command = replace(command, room_pct=room_pct)
                 code = await self._transact(command, deadline_s, user)

@@ -47,7 +47,7 @@ from registry.support.names.addresses import host_port
 from registry.wire.locks import Lock
 
 # If a rollback has unlisted an instance, the instance waits this long before it tries
-# to become its service's leader. Other candidates can then win first.
+# to become its service's leader. That gives the other candidates a head start.
 HEAD_START_S = 0.5
 
 # Why the last holder lost a lock. In messages, each text follows "the lock" or "the
@@ -73,7 +73,10 @@ class Contender:
 
     @property
     def owner(self) -> str:
-        """The token's name plus the id, so ids of different tokens never clash."""
+        """The token's name plus the contender's id.
+
+        This way, the ids of contenders with different tokens never clash.
+        """
         return f"{self.client}/{self.id}"
 
 
@@ -95,8 +98,8 @@ class Locks:
         has_leader = context.proposals.has_leader
         queue = WriteQueue(context.clock, has_leader, unit="requests for locks")
         self._queued = CommandGroups(context.proposals, queue)
-        # Maps each lock that this replica is proposing to take to an event. Other
-        # requests for the same lock wait for that event.
+        # Has an event for each lock for which this replica is proposing a ``TakeLock``.
+        # Other requests for the same lock wait for that event.
         self._taking: dict[str, asyncio.Event] = {}
 
     def describe(self, name: str) -> Lock:
@@ -123,14 +126,16 @@ class Locks:
         permit: Callable[[], object] = _never,
         user: str = "",
     ) -> Lock:
-        """Take a lock, or renew the contender's own. Fail if another client holds it.
+        """Take a lock, or renew it if the contender holds it already.
+
+        Fail if another client holds the lock.
 
         For an election, ``service_id`` is required, and ``permissions`` are those of
-        the client's token, as for a registration. ``holder`` may then be empty, and
-        defaults to the instance's address. If ``address`` is given, ``service_id`` must
-        be registered at that address, because two processes may share an id. ``permit``
-        is called before each attempt, and raises if the contender has lost its
-        permission while waiting.
+        the client's token, as for a registration. In an election, ``holder`` may be
+        empty, and defaults to the instance's address. If ``address`` is given,
+        ``service_id`` must be registered at that address, because two processes may
+        share an id. ``permit`` is called before each attempt, and raises if the
+        contender has lost its permission while waiting.
         """
         name, clock, quotas = contender.lock, self._context.clock, self._context.quotas
         service = elected_service(name)
@@ -166,8 +171,8 @@ class Locks:
                     await asyncio.sleep(HEAD_START_S)
                     has_waited = True
                     continue
-                # Elections and repeated requests are allowed even if the memory is
-                # full.
+                # Elections, and repeated requests for a lock that the contender holds,
+                # are allowed even if the memory is full.
                 adds = not service and self._held_by(contender) is None
                 with quotas.growing(user, thing, len(name)) if adds else nullcontext():
                     is_done = await self._propose_alone(
@@ -181,8 +186,8 @@ class Locks:
                 if obstacle is None:
                     raise NotListed(self._elsewhere(service_id, address))
                 raise self._refusal(obstacle, command)
-            # The lock may actually be free: this replica may not have applied the
-            # release yet.
+            # The lock may actually be free, because this replica may not yet have
+            # applied the log entry that released it.
             else:
                 await self._barriers.barrier(deadline_s)
             is_current = True
@@ -206,7 +211,10 @@ class Locks:
             raise self._not_held(contender)
 
     async def break_lock(self, name: str, fence: int, deadline_s: float) -> None:
-        """Take the lock from the holder with this fence. Raises LockNotHeld."""
+        """Take the lock away from the holder that has this fence.
+
+        Raises LockNotHeld.
+        """
         command = BreakLock(name=name, fence=fence, at_ms=self._context.clock.wall_ms())
         if not await self._propose(command, deadline_s):
             held = self._locks.store.sessions.get(name)
@@ -248,8 +256,8 @@ class Locks:
         """Return why the lock cannot be taken now, or None if it can.
 
         A request may have the contender id of the lock's owner, but a different
-        ``holder`` name. It then comes from another process, and does not count as a
-        retry.
+        ``holder`` name. Such a request comes from another process, and does not count
+        as a retry.
         """
         held = self._locks.store.sessions.get(command.session_id)
         is_own = held is not None and held.terms.owner == command.terms.owner

@@ -38,7 +38,7 @@ class LockMeter:
         return LockUsage(held, delayed, locks.max_locks, all_delayed)
 
     def counters(self) -> dict[str, float]:
-        """Return the metrics without a label, by name."""
+        """Return the metrics that have no labels, by name."""
         usage = self.usage()
         return {
             "registry_locks_held": usage.held,
@@ -49,13 +49,13 @@ class LockMeter:
         }
 
     def families(self) -> dict[str, dict[str, int]]:
-        """Return the metrics with a label."""
+        """Return the metrics that have a label."""
         return {"registry_locks_ended_total": self._ended}
 
     def _note(self, held: Session, end: LockEnd | None, when: When) -> None:
         view = self._context.view()
-        # Skip old entries. In a cluster of one, the replica is already the leader while
-        # it replays its log at startup.
+        # Skip log entries from before this replica's start. In a cluster of one, the
+        # replica is already the leader while it replays its log at startup.
         if view.leader != view.node_id or when.at_ms < self._started_ms:
             return
         fields: dict[str, object] = {

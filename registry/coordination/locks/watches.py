@@ -1,8 +1,9 @@
 """Wakes the clients that wait for locks, and tracks when each lock last changed.
 
-The store keeps the log position of the last change only for a lock that is held. If a
-blocking read of a free or delayed lock used the position of the whole store, it would
-return whenever any other lock changes.
+The store knows the log position of a lock's last change only while the lock is held. So
+this module tracks that position for free and delayed locks. Otherwise a blocking read
+of such a lock would have to use the position of the whole store, and would return
+whenever any other lock changes.
 """
 
 from collections import OrderedDict

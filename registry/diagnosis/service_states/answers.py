@@ -39,7 +39,7 @@ _LINK = re.compile(r"https?://[^\s/]\S*", re.IGNORECASE)
 
 
 class States:
-    """Builds the response to one request."""
+    """Builds the response to one request about the states of services."""
 
     def __init__(self, context: ReplicaContext, versions: Versions, sees: Sees) -> None:
         self._context = context

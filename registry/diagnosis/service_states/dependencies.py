@@ -68,8 +68,8 @@ MAX_UNKNOWN_NAMES = 20
 # If callers look up a name that no service has, the name is shown for this long after
 # its last lookup.
 UNKNOWN_FOR_MS = 3_600_000
-# A caller that is silent for this long counts as stopped. Even for a busy caller, the
-# stored time of its last lookup can be 23 s old.
+# A caller that is silent for this long counts as stopped. This must be generous,
+# because even for a busy caller, the stored time of its last lookup can be 23 s old.
 STOPPED_AFTER_MS = 60_000
 # A replica may record a lookup up to this long after it happened.
 NOTED_WITHIN_MS = 10_000
@@ -237,8 +237,8 @@ class Dependencies:
         if (there := datacenter_of(name)) and there in failovers.datacenters():
             return 0  # Only that datacenter knows whether the service exists.
         callers = self._of(name)
-        # The policy sends this name's calls to a failover service. So count only the
-        # callers that ignore policies, because all other callers get an instance.
+        # If the policy sends this name's calls to a failover service, count only the
+        # callers that ignore policies. All other callers get an instance.
         if self.policy_failover(name):
             callers = [
                 c for c in callers if any(recent_in(c.ways, c.key, self._now_ms))
@@ -292,7 +292,8 @@ class Dependencies:
     ) -> tuple[list[Caller], int]:
         """Return the first few callers of a service, and their total.
 
-        A caller appears once, even if only some of its requests stated its name.
+        A caller appears once, even if it sent its name with some requests and not with
+        others.
         """
         stored = sorted(self._of(name), key=rank)
         said = {one.key[2] for one in stored if one.key[1] == ITSELF}
@@ -336,7 +337,8 @@ class Dependencies:
         is_silent = seen_ms < self._now_ms - STOPPED_AFTER_MS
         own = None if named_by == ADDRESS else self._dismissed_outage(caller)
         if own is not None and seen_ms <= own.since_ms + NOTED_WITHIN_MS:
-            return True  # The caller's lookups stopped when it went down.
+            # The caller stopped its lookups because the caller itself went down.
+            return True
         return is_silent and (own or self._dismissed_outage(service)) is not None
 
     def _dismissed_outage(self, name: str) -> Outage | None:

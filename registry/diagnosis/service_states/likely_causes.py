@@ -8,9 +8,10 @@ rules hold:
    optional dependency that has been failing for days.
 2. The explanation has enough bad calls, since each request that fails because of a
    dependency has made at least one bad call. This rule finds the origin even if the
-   services call each other in a cycle. But behind a cache, a few bad calls can fail
-   many requests. So a few bad calls are also enough if they are most of the calls to
-   that dependency, and no further dependency explains them.
+   services call each other in a cycle. But if the service caches the dependency's
+   responses, a few bad calls can make many requests fail. So a few bad calls are also
+   enough if they make up most of the calls to that dependency, and no further
+   dependency explains them.
 3. Slow calls explain a symptom only if the symptom's calls take long, too.
 4. Nothing suggests that the calling service itself is at fault. The calling service is
    probably at fault if none of its dependencies work for it, while the suspected
@@ -22,8 +23,8 @@ callers, and nearly all of A's errors come from one version of A, then that vers
 is the cause.
 
 A dependency explains why a service is slow if the dependency has also become slow, and
-the service spends most of its time waiting for it. The cause is the last service in
-that chain.
+the service spends most of its time waiting for it. In a chain of such slow services,
+the last one is the cause.
 """
 
 from collections.abc import Iterable, Iterator
@@ -50,23 +51,23 @@ from registry.support.wording.enumerations import listed
 from registry.wire.states import HealthState, LikelyCause, ProblemCode
 from registry.wire.times import time_of
 
-# Bad calls explain a symptom only if they begin at most EARLIER_MS before it, or
-# LATER_MS after it (rule 1 above). The bad calls can begin earlier because connection
-# pools and caches delay the symptom. They can seem to begin later because a call with a
-# longer timeout is reported later.
+# Bad calls explain a symptom only if they begin at most EARLIER_MS before the symptom,
+# or at most LATER_MS after it (rule 1 above). The bad calls can begin earlier because
+# connection pools and caches delay the symptom. They can seem to begin later because a
+# call with a longer timeout is reported later.
 EARLIER_MS, LATER_MS = 120_000, 75_000
 # Together, the explanations of a symptom must cover at least EXPLAINED_SHARE of the
 # symptom's bad calls. Each explanation must cover at least PART_SHARE (rule 2 above).
 EXPLAINED_SHARE, PART_SHARE = 0.5, 0.1
-# If the start times are unknown, an explanation may have at most MAX_TRIES times as
-# many bad calls as its symptom. This factor allows for retries.
+# If it is unknown when the bad calls began, an explanation may have at most MAX_TRIES
+# times as many bad calls as its symptom. This factor allows for retries.
 MAX_TRIES = 4
-# A symptom needs MIN_BAD bad calls. Fewer bad calls are enough only if they make up at
-# least MOST_SHARE of all calls.
+# It takes MIN_BAD bad calls to make a symptom. Fewer bad calls are enough only if they
+# make up at least MOST_SHARE of all calls.
 MIN_BAD, MOST_SHARE = 10, 0.5
-# If a service's callers send no reports, the service has no symptom. The service's
-# failing calls to other services are then used as the symptom, but only for this long
-# after those calls began to fail.
+# If a service's callers send no reports, we cannot observe a symptom directly. The
+# service's failing calls to other services are then used as the symptom, but only for
+# this long after those calls began to fail.
 UNREPORTED_MS = 1_800_000
 # A version is blamed only if it accounts for at least this share of its service's
 # errors.
@@ -90,12 +91,18 @@ class _Step(NamedTuple):
     before: _Step | None = None
 
     def way(self) -> list[_Step]:
-        """Return the chain up to this step, without the affected service."""
+        """Return the chain of causes up to this step, without the first step.
+
+        The first step is the affected service itself.
+        """
         return [*self.before.way(), self] if self.before else []
 
 
 class LikelyCauses:
-    """Finds the causes for one request, and caches lookups across its services."""
+    """Finds the likely causes for one API request.
+
+    Lookups are cached, because a request may cover many services.
+    """
 
     def __init__(self, catalog: Catalog, versions: Versions, now_ms: int) -> None:
         self._catalog, self._now_ms = catalog, now_ms
@@ -179,7 +186,7 @@ class LikelyCauses:
         return sorted(found, key=lambda one: (one.are_slow, -one.bad))
 
     def _bad_calls_by(self, caller: str) -> list[_Step]:
-        """Return a service's bad calls to other services, most recently begun first."""
+        """Return a service's bad calls to other services, latest start time first."""
         found = [
             _Step(key[0], calls)
             for key in self._keys_of(caller)
@@ -188,9 +195,9 @@ class LikelyCauses:
         return sorted(found, key=lambda one: -one.calls.since_ms)
 
     def _matching(self, service: str, symptom: BadCalls) -> list[_Step]:
-        """Return the service's own bad calls that explain a symptom by rules 1 to 3.
+        """Return the service's outgoing bad calls that could explain a symptom.
 
-        The rules are in the module's docstring.
+        Only rules 1 to 3 of the module's docstring are applied.
         """
         found: dict[str, _Step] = {}
         for one in sorted(self._outgoing(service), key=lambda one: -one.calls.bad):
@@ -198,7 +205,8 @@ class LikelyCauses:
                 found.setdefault(one.service, one)
         if not symptom.since_ms and len(found) > 1:
             # Without start times, we cannot tell which of these dependencies is the
-            # cause, and which is optional and has long been failing.
+            # cause. Any of them could be an optional dependency that has been failing
+            # for a long time.
             return []
         steps = list(found.values())
         if sum(one.calls.bad for one in steps) >= EXPLAINED_SHARE * symptom.bad:
@@ -257,7 +265,7 @@ class LikelyCauses:
         return None
 
     def _is_settled(self, cause: _Step) -> bool:
-        """True once the suspected service's own outgoing calls have been reported."""
+        """True once the suspected service has had time to report its outgoing calls."""
         is_empty = not self._verdict(cause.service).tally.listed
         return is_empty or cause.calls.since_ms <= self._now_ms - 2 * COMPLETE_MS
 
@@ -337,7 +345,7 @@ def _is_down_by_checks(verdict: ServiceVerdict) -> bool:
 
 
 def _pooled(found: list[BadCalls], first: BadCalls) -> BadCalls:
-    """Add up the bad calls of the same kind that began together with ``first``."""
+    """Add up the bad calls that match ``first`` in their kind and start time."""
     near = [
         one
         for one in found

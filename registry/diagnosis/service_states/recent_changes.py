@@ -57,7 +57,7 @@ def new_version(catalog: Catalog, name: str, onset_ms: int) -> str:
 def _first_registrations(
     catalog: Catalog, name: str, lines: list[Transition]
 ) -> dict[str, int]:
-    """Return each version's first registration time, counting ended instances too."""
+    """Return when each version first registered. Ended registrations count, too."""
     first_ms: dict[str, int] = {}
     service = catalog.instances.service(name)
     present = islice(service.shown.values() if service else (), MAX_COMPARED)

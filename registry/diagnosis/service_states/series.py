@@ -1,9 +1,10 @@
 """Computes the per-service metrics, and chooses which services get them.
 
 The number of series is limited, and an alert resolves when its series disappears. So a
-service in trouble keeps its series, even if other services get into equal trouble
-later. Services that are down have a separate limit. All values describe the whole
-cluster: every replica exports the same values, and Prometheus rules must not sum them.
+service in trouble keeps its series, even if other services later get into equally
+serious trouble. Services that are down have a separate limit. All values describe the
+whole cluster: every replica exports the same values, and Prometheus rules must not sum
+them.
 """
 
 from collections import Counter
@@ -140,7 +141,8 @@ class ServiceSeries:
     async def _of_versions(self, verdicts: list[ServiceVerdict]) -> Samples:
         """Return the per-version samples of the services that have had calls.
 
-        If not all fit, services with several versions are preferred.
+        If there are more versions than the limit allows, services with several versions
+        are preferred.
         """
         several, single, count = [], [], 0
         called = filter(
@@ -216,8 +218,9 @@ class ServiceSeries:
     ) -> list[ServiceVerdict]:
         """Choose up to ``limit`` more services from those that have no problem.
 
-        First come the recovered services in ``back``, then services with several
-        versions, then services with callers, then the rest by name.
+        The order of preference is: the recovered services in ``back``, services with
+        several versions, services with callers, and all others in the order of their
+        names.
         """
         catalog, names = self._catalog, self._catalog.names()
         called: list[str] = []

@@ -1,4 +1,4 @@
-"""Checks whether a service relies on another datacenter, and on an outdated link."""
+"""Finds out if a service relies on another datacenter, and if the link is outdated."""
 
 from registry.discovery.copies.coordinator import silence_s
 from registry.discovery.reach import would_reach
@@ -14,19 +14,19 @@ CALLED_WITHIN_MS = 3_600_000
 
 
 def is_called(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True if a caller has asked for a service lately."""
+    """True if a caller has recently looked up the service."""
     callers = catalog.callers
     stored = (callers.entries[key] for key in callers.of_service.get(name, ()))
     return any(callers.seen_ms(one) > now_ms - CALLED_WITHIN_MS for one in stored)
 
 
 def only_there(catalog: Catalog, name: str) -> str:
-    """Return the other datacenter if, by design, only it serves a name; else ''.
+    """If by design only another datacenter serves a name, return that datacenter.
 
-    A service that only another datacenter serves never counts as down here. So if the
-    link to that datacenter fails, the link's own alert must page. ``shop@west`` does
-    not qualify while ``shop`` has an available instance here: ``shop@west`` is then
-    only a fallback in the policy of ``shop``.
+    Otherwise return ''. A service that only another datacenter serves never counts as
+    down here. So if the link to that datacenter fails, the alert about the link must be
+    urgent. ``shop@west`` is not such a service while ``shop`` has an available instance
+    here, because ``shop@west`` is then only a fallback in the policy of ``shop``.
     """
     if there := datacenter_of(name):
         own, copies = map(catalog.instances.service, (plain_name(name), name))
@@ -64,7 +64,10 @@ def is_current(catalog: Catalog, name: str, now_ms: int) -> bool:
 
 
 def has_standby(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True if the service could fail over by an up-to-date link if it were empty."""
+    """True if the service could fail over to another datacenter if it were empty.
+
+    Only a datacenter whose link is up to date counts.
+    """
     for source in catalog.failovers.remote_spellings(name):
         record = catalog.syncs.records.get(link_name(datacenter_of(source)))
         may = record is not None and matches(record.report.failover, name)

@@ -54,7 +54,7 @@ class Survey:
 
 
 async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> Survey:
-    """Evaluate every service. A plainly healthy one costs a microsecond or two."""
+    """Evaluate every service. An obviously healthy one takes a microsecond or two."""
     catalog, lane = context.catalog, context.pacer.lane("states")
     setbacks, expectations = catalog.setbacks, catalog.expectations
     suspects: set[str] = {

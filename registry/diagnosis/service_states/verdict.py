@@ -180,7 +180,7 @@ def verdict_of(
 
 
 def is_plain(catalog: Catalog, service: StoredService) -> bool:
-    """True if a service lists all its instances, and as many as are expected.
+    """True if all of a service's instances are listed, and there are enough of them.
 
     Such a service can still have a problem with recent crashes or losses, with its
     routes, or with its calls.
@@ -225,8 +225,8 @@ class _Judge:
             health, problems = self._failed_over(failover, outdated_ms)
         else:
             health, problems = self._health()
-            # If a service is down and also has no leader, keep the alert about its
-            # missing leader.
+            # If a service is down and also has no leader, keep the missing leader among
+            # its problems, so that the alert about the leader stays active.
             if health is HealthState.DOWN:
                 problems += tuple(self._of_election())
         # Calls are reported under the service that received them. So during a policy
@@ -253,14 +253,15 @@ class _Judge:
 
     def _ignores_failing_calls(self, health: HealthState) -> bool:
         # If this service has no callers, any calls that fail at its failover service
-        # come from the failover service's own callers. Ignore these calls if the
-        # failover service is local, because a local service raises its own alert for
-        # them. A remote service never raises an alert.
+        # come from the failover service's own callers. Ignore those calls if the
+        # failover service is in this datacenter, because it then raises its own alert
+        # for them. A service of another datacenter never raises an alert here.
         taker = self._reach.taken_by
         if taker != self._name and not is_remote(taker) and not self._is_called():
             return True
         # A service that expects 0 instances does not count as down when its instances
-        # crash. So it does not count as down when calls to its instances fail, either.
+        # crash. For consistency, failing calls do not make such a service count as
+        # down, either.
         is_excused = self._may_be_empty and bool(self._tally.listed or self._cut_off)
         is_settled = health in (HealthState.DOWN, HealthState.DISMISSED)
         return is_excused or is_settled or is_remote(self._name)
@@ -277,9 +278,10 @@ class _Judge:
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
         gaps = self._reach.gaps
-        # Find the routes that have no instance and so make the service count as down.
-        # Only two kinds count: the default route, and routes to the service's leader,
-        # because calls to a leader cannot fail over.
+        # Find the routes that make the service count as down because they have no
+        # instance. Only two kinds of route can do that. One is the default route. The
+        # other is a route to the service's leader, because calls to a leader cannot
+        # fail over.
         vital = (gap for gap in gaps if gap.is_for_leader or not gap.route.match)
         failing = filter(self._fails, vital)
         unrouted = [self._unrouted(gap, failover.since_ms) for gap in failing][-1:]
@@ -307,9 +309,9 @@ class _Judge:
         if looks and looks.is_miss:
             missed = Problem(ProblemCode.MISSED, looks.since_ms, cause, address)
             return HealthState.DOWN, (missed, own, *leader)
-        # If the default route has no instance and the service has callers, this method
-        # has already returned. If the service has no callers, an empty default route is
-        # not shown as a problem.
+        # If the default route has no instance, the service must have no callers, or
+        # this method would have returned already. Without callers, an empty default
+        # route is not shown as a problem.
         shown = gaps[:-1] if self._all_fail() else gaps
         others = (*leader, *map(self._unrouted, shown[:1]), *self._of_calls())
         return HealthState.DEGRADED, (own, *others)
@@ -419,9 +421,9 @@ class _Judge:
             if one.count >= CRASHES:
                 code = ProblemCode.CRASHING
                 return Problem(code, 0, one.cause, one.address, one.count)
-        # Before schema 13, or if the table ``flaps`` is full, the catalog does not
-        # count the crashes at each address. Use the service's last few failures
-        # instead.
+        # The catalog does not count the crashes at each address if its schema is older
+        # than 13, or if the table ``flaps`` is full. In these cases, use the service's
+        # last few failures instead.
         if (failures := self._catalog.setbacks.failures.get(self._name)) is None:
             return None
         ((address, count),) = Counter(failures.addresses).most_common(1)
@@ -451,7 +453,7 @@ class _Judge:
             yield _of_breakers(self._cut_off)
 
     def _has_enough(self) -> bool:
-        """True if as many instances are listed as expected.
+        """True if at least the expected number of instances is listed.
 
         If so, failed instances do not count as a problem. The exception is a service
         that expects 0 instances: it has a problem if it has callers and all its
@@ -498,8 +500,9 @@ class _Judge:
     def _misses_failover(self) -> bool:
         """True if a service relies only on failover, and no target takes its calls.
 
-        For such a service, the catalog does not record the lookups that found no
-        instance. An outdated link is not reported here, as the link has its own alert.
+        This test is needed because, for such a service, the catalog does not record the
+        lookups that found no instance. An outdated link is not reported here, as the
+        link has its own alert.
         """
         others = self._catalog.policies.in_force(self._name).failover
         if not others or self._reach.taken_by or not self._is_called():

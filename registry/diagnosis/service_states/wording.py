@@ -51,7 +51,7 @@ def summary_of(verdict: ServiceVerdict, lost_ago_ms: int) -> str:
 
 
 def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
-    """Say what is wrong, without the cause and the address."""
+    """Say what is wrong, but leave out the problem's cause and address."""
     count, is_down = problem.count, _is_outage(problem, verdict)
     some = "1 instance is" if count == 1 else f"{count} instances are"
     match problem.code:
@@ -115,7 +115,7 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
 def detail_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
     """Name the most common error of failing calls.
 
-    This is separate from the problem's text, which scripts may rely on.
+    The error is kept out of the problem's text, because scripts may rely on that text.
     """
     is_own = reach_of(catalog, verdict.name).taken_by in ("", verdict.name)
     error = (
@@ -160,7 +160,8 @@ def advice_of(problem: Problem, verdict: ServiceVerdict) -> str:
 def _is_restarted(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> bool:
     """True if leases have expired, and no late heartbeat has revived any of them.
 
-    In that case the program was restarted, and did not merely lose its connection.
+    In that case the service's program was restarted. It did not merely lose its
+    connection.
     """
     if kind_of(problem.cause) is not CauseKind.LEASE_EXPIRED:
         return False

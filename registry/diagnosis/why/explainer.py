@@ -262,7 +262,7 @@ class Why:
             known.lost = self._lost(known.query, sees)
 
     def _add_links(self, known: Explanation, sees: Sees, more: list[Finding]) -> None:
-        """Add the relevant datacenter links, and why a service fails over or not."""
+        """Add the relevant datacenter links, and why failover is or is not in use."""
         catalog, query = self.catalog, known.query
         links = [datacenter_of(name) for name in known.names if is_remote(name)]
         found: Iterable[Finding] = ()
@@ -344,7 +344,10 @@ class Why:
         return plans_of(registration, self._settings)
 
     def client_id(self, service_id: str) -> str:
-        """Return the client's own id for a registration; '' if it is the service id."""
+        """Return the id that the client uses for a registration.
+
+        The result is '' if the client uses the registry's id.
+        """
         registration = self.catalog.last_holder(service_id)
         ids = () if registration is None else self._known_ids(registration)
         return ids[0] if ids else ""
@@ -360,8 +363,8 @@ class Why:
     ) -> tuple[list[ServiceId], int]:
         """Return up to ``limit`` of a service's ids, sorted, and the total number.
 
-        With ``shared``, include only addresses that have several registrations. Some of
-        the registrations may have ended by the time this returns.
+        With ``shared``, include only ids whose address has several registrations. Some
+        of the registrations may have ended by the time this method returns.
         """
         catalog = self.catalog
         keys: Iterable[Key] = ()
@@ -408,7 +411,7 @@ class Why:
     async def _machines(
         self, named: Sequence[Machine], instances: Iterable[Instance], sees: Sees
     ) -> tuple[Machine, ...]:
-        """Return the named machines, plus unhealthy machines of these instances."""
+        """Return the named machines, and unhealthy ones on which ``instances`` run."""
         machines = {one.name.lower(): one for one in named if one.records}
         for instance in instances:
             for record in self.catalog.machines.over(instance.registration):
@@ -542,8 +545,8 @@ class Why:
     ) -> tuple[ClientTrouble, ...]:
         """Return the recurring bad requests that concern the query or ``names``.
 
-        If machine A has ended registrations of machine B, the result also includes the
-        requests by which B has ended registrations of A.
+        If the result shows that machine A has deregistered instances of machine B, it
+        also includes B's requests that deregistered instances of A.
         """
         seen = [
             one
@@ -620,7 +623,11 @@ def _ours(instances: Iterable[Instance]) -> tuple[Instance, ...]:
 
 
 def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
-    """Find pods and containers that have also registered under their host names."""
+    """Find instances that are listed twice.
+
+    A sync has copied their pod or container, and they have also registered themselves
+    under their host name.
+    """
     all_of = [each.registration for each in instances]
     own = {(r.name, r.host.partition(".")[0], r.port): r for r in all_of if not r.copy}
     for r in all_of if own else ():
@@ -633,7 +640,7 @@ def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
 
 
 def _without_permissions(refusal: Refusal) -> Refusal:
-    """Hide the name of the sender's token, and the services that the token permits."""
+    """Hide the name of the sender's token, and which services that token may use."""
     for error in (NotPermitted, UnknownToken):
         if refusal.code == error.code:
             return msgspec.structs.replace(refusal, detail=error.title)

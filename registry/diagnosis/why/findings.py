@@ -55,7 +55,7 @@ from registry.wire.explanations import MAX_GONE, ClientTrouble, Matched
 from registry.wire.findings import Finding
 from registry.wire.times import time_of
 
-# Maps the kind of an instance's cause to the key of its advice.
+# Maps each kind of cause of an instance's status to an entry of ``ADVICE``.
 _ADVICE_BY_KIND = {
     **dict.fromkeys(BY_SOURCE, "unhealthy_at_source"),
     CauseKind.REPORTED_UNHEALTHY: "reported_unhealthy",
@@ -64,7 +64,7 @@ _ADVICE_BY_KIND = {
     CauseKind.PORT_CLOSED: "port_closed",
     CauseKind.LEASE_EXPIRED: "lease_expired",
 }
-# Maps a probe failure to the key of its advice. The default is "check_failed".
+# Maps a probe failure to an entry of ``ADVICE``. The default is "check_failed".
 _ADVICE_BY_FAILURE = {
     ProbeFailure.DENIED: "check_denied",
     ProbeFailure.AT_LOOPBACK: "check_at_loopback",
@@ -104,7 +104,7 @@ class Explanation(msgspec.Struct):
 
     query: str
     matched: Matched
-    # The names of the matching services. Their number is limited.
+    # The names of the matching services, up to a limit.
     names: tuple[str, ...]
     view: ClusterView
     nearest: tuple[str, ...]
@@ -112,8 +112,8 @@ class Explanation(msgspec.Struct):
     healthy: int = 0
     instances: tuple[Instance, ...] = ()
     drains: tuple[tuple[ServiceId, Drain], ...] = ()
-    # If an instance has several registrations, this maps the id that lookups show to
-    # the ids of all these registrations.
+    # For each instance that has several registrations: the ids of all these
+    # registrations, stored under the one id that lookups show.
     sharing: Mapping[ServiceId, tuple[ServiceId, ...]] = {}
     # The last transition of each instance that is gone, newest first.
     gone: tuple[Transition, ...] = ()
@@ -238,7 +238,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
 
 
 def _is_only_remote(known: Explanation) -> bool:
-    """True if the query names a link, or exists only in other datacenters."""
+    """True if the query names a link, or something found only in other datacenters."""
     return is_remote(known.query) or (bool(known.of_links) and not known.names)
 
 
@@ -287,7 +287,7 @@ def _gone(end: Transition, known: Explanation) -> Finding:
 
 
 def _advice_on_replaced(r: Registration) -> str:
-    """Return the advice for a replaced registration, in its protocol's terms."""
+    """Return the advice for a replaced registration, worded for its protocol."""
     way_back = "let it register again under its id"
     if r.ttl_seconds:
         way_back = "its next heartbeat brings it back"
@@ -447,9 +447,10 @@ def _advice_on_check(
 def _about_body(
     advice: str, failure: ProbeFailure, check: tuple[ServiceId, str], known: Explanation
 ) -> str:
-    """If a check got a bad HTTP status, add why the response body was not kept.
+    """Add to the advice why a response body with a bad HTTP status was not kept.
 
-    The advice is returned unchanged if the body was kept.
+    The advice is returned unchanged if the body was kept, or if the check failed for
+    another reason.
     """
     if check in known.with_body or failure is not ProbeFailure.STATUS:
         return advice

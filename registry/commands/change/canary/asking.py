@@ -44,8 +44,8 @@ class CanaryClient:
         )
         answer = _read(self._urls, path)
         # If the call count is lower than in the last response, the replica has just
-        # restarted. In that case ask another replica, and use the response with more
-        # calls.
+        # restarted. In that case ask another replica, too, and use whichever response
+        # counts more calls.
         if self._last is not None and _calls(answer) < self._last.calls:
             with suppress(CommandFailed):
                 other = _read([*self._urls[1:], self._urls[0]], path)

@@ -262,7 +262,7 @@ def _written(
 def _with_promote_hint(
     error: CommandFailed, traffic: ServiceTraffic, goal: Canary
 ) -> CommandFailed:
-    """Add a hint: a retired version gets calls only if the user promotes it by name."""
+    """Add the hint that a retired version must be promoted by name to get calls."""
     canary = traffic.canary
     if canary is None or canary.phase == ReleasePhase.RUNNING:
         return error

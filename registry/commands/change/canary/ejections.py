@@ -16,14 +16,15 @@ from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
 # the first trial calls have begun when the wait ends.
 GRACE_S = 8.0
 # How long to wait before blaming a canary whose instances are unlisted because of
-# failed checks or crashes. If a fault affects all versions, each instance's checks
-# notice it at a different time. A crashed instance also gets this long to restart.
+# failed checks or crashes. The wait is needed because a fault may affect all versions,
+# and each instance's checks notice the fault at a different time. A crashed instance
+# also gets this long to restart.
 CHECKS_GRACE_S = 30.0
 # Another version counts as failing if its error ratio is at least this high, even if
 # the ratio has not risen since the canary's ejection.
 TROUBLE_RATIO = 0.10
 # If the other versions have failed together with the canary, the canary is not blamed
-# during this period. One fault often causes several ejections.
+# for this long afterwards. The reason is that one fault often causes several ejections.
 EXCUSED_FOR_S = 60.0
 
 
@@ -31,8 +32,8 @@ class EjectionWatch:
     """Tracks a canary's ejections. Call ``is_to_blame`` with every poll's result."""
 
     def __init__(self) -> None:
-        # From the last poll before the ejection: its time, and the other versions'
-        # total calls and errors.
+        # Three values from the last poll before the ejection: the time of that poll,
+        # and the other versions' total calls and total errors.
         self._before: tuple[float, int, int] | None = None
         self._excused_s = -inf
 

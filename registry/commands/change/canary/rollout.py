@@ -3,8 +3,8 @@
 1. The state of the release is in the registry. Each decision follows from the latest
    response, so a lost response or a killed command needs no repair.
 2. This command controls the release as long as the canary has the share that we saw
-   last, or the share that we requested. Any other share was set by a person, and ends
-   the command.
+   last, or the share that we requested. Any other share must have been set by a person,
+   and makes the command exit.
 3. A step passes once it has lasted ``every_s`` and the canary's verdict is good.
 4. Only time in which the registry responds counts toward the canary's timeouts.
 5. A decision to roll back is final.
@@ -76,7 +76,7 @@ class End(Enum):
 class Decision(NamedTuple):
     """What to do next, and why.
 
-    ``pct`` is the share to set. For WAIT, it is the share that must wait until the
+    ``pct`` is the share to set. For WAIT, it is the share that will be set once the
     version has enough instances.
     """
 
@@ -110,9 +110,9 @@ def default_timeout_s(every_s: float) -> float:
 def instances_needed(version: str, pct: float, *answers: ServiceTraffic) -> int:
     """Return how many instances a version needs to take ``pct`` percent of the calls.
 
-    Each new instance should get no more load than an old instance had. Use the highest
-    count of old instances in ``answers``, because old instances may be stopped during a
-    release.
+    Each new instance should get no more load than an old instance had. We use the
+    highest number of old instances that any response in ``answers`` shows, because old
+    instances may be stopped during a release.
     """
     counts = []
     for traffic in answers:
@@ -159,7 +159,7 @@ class Rollout:
         return instances_needed(self._schedule.version, pct, self._first, traffic)
 
     def give_up(self, reason: str, now_s: float) -> Decision:
-        """Decide to roll back. Later calls keep the first reason."""
+        """Decide to roll back. If this is called again, the first reason is kept."""
         if self._rollback is None:
             is_touched = self.pct or self.asked_pct
             what = RolloutAction.ROLL_BACK if is_touched else End.NOT_BEGUN
@@ -324,7 +324,7 @@ def _is_running(canary: Canary) -> bool:
 
 
 def _blocker(traffic: ServiceTraffic, own: VersionTraffic) -> str:
-    """Say why a version cannot pass a step; empty if it can."""
+    """Say why a version cannot pass a step; return "" if nothing prevents that."""
     if cause := unlisted_by(traffic, own):
         return f"{cause} have cut off its instances"
     if not own.listed:

@@ -69,15 +69,15 @@ class Steps:
         self._subject = f"{service.name} {schedule.version}"
         self._stop_reason = ""
         self._error: CommandFailed | None = None
-        # The topic and the time of the last progress line, so that the line is not
-        # repeated.
+        # The topic and the time of the last progress line. They are kept to avoid
+        # repeating the line.
         self._topic: object = None
         self._said_s = 0.0
         self._need: object = None
         self._warned = {words.USE_UNLIST} if service.unlists else set()
 
     def run(self) -> int:
-        """Return the exit code, once the release has ended."""
+        """Run the release to its end, and return the exit code."""
         with self._stopped_by_signals():
             decision = self._decide(self._seen)
             if isinstance(decision.what, RolloutAction):
@@ -289,7 +289,10 @@ def _summary(error: CommandFailed) -> str:
 
 
 def _discard_unwritten() -> None:
-    """Drop unwritable output, as a failed flush at exit would change the exit code."""
+    """Discard output that cannot be written.
+
+    Otherwise the flush at exit would fail, and change the exit code.
+    """
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()

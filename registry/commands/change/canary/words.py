@@ -81,7 +81,7 @@ def metrics_text(one: VersionTraffic) -> str:
 
 
 def not_judged(one: VersionTraffic) -> list[str]:
-    """List the aspects of a version that its verdict could not compare."""
+    """List the aspects of a version that could not be compared for its verdict."""
     if one.verdict == VersionVerdict.GOOD and not one.compared:
         what = "4xx answers" if one.p95_ms else "speed and 4xx answers"
         return [f"{what} were not judged, and the replica is older than 0.5.0"]

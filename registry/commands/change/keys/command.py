@@ -307,9 +307,9 @@ def _level(urls: list[str], folder: str) -> Iterator[tuple[object, ...]]:
 
 
 def _states(urls: list[str], name: str) -> Iterator[dict[str, StoredKey]]:
-    """Yield the folder's keys whenever its index changes.
+    """Yield the folder's keys whenever the folder's index changes.
 
-    A lower index is a change, too: the cluster may have been replaced.
+    A decrease of the index counts as a change, too: the cluster may have been replaced.
     """
     index, is_partitioned = None, False
     if not store.sees_whole_tree(urls, _prefix(name)):

@@ -182,13 +182,13 @@ def _refuse_doubtful_removals(wanted: FileSettings, changes: list[Change]) -> No
 def _read_back(
     urls: list[str], wanted: FileSettings, pruned: Patterns, found: Difference
 ) -> None:
-    """Compare again after writing, and fail if the cluster still differs.
+    """After writing, fail if the cluster's settings still differ from the files.
 
     Each write is conditional only on its own setting, so another client may have
     changed other settings meanwhile.
     """
-    # Also compare the pruned policies. This updates the cluster's record of which
-    # default route was last applied to each of them.
+    # Also compare the pruned policies. This comparison leads to an update of the
+    # cluster's record of the last applied default route for each of these policies.
     changed = {
         one.name: DEFAULT for one in found.changes if isinstance(one, PolicyChange)
     }
@@ -198,8 +198,9 @@ def _read_back(
     except CommandFailed as error:
         raise error.with_hint("all changes were made; run it again to check") from None
     found.unrecorded = left.unrecorded
-    # If a policy could not be applied (``found.blocked``), ignore the policies. That
-    # policy was not written, so it is expected to differ, and the run fails anyway.
+    # If a policy could not be applied (``found.blocked``), ignore all remaining
+    # differences in policies. The blocked policy was not written, so it is expected to
+    # differ, and the run fails anyway.
     if found.blocked:
         left.changes = [c for c in left.changes if not isinstance(c, PolicyChange)]
     else:

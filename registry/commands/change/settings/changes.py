@@ -40,7 +40,7 @@ class Patterns(NamedTuple):
 
     @classmethod
     def of(cls, given: Sequence[str]) -> Self:
-        """Sort patterns into those for services and those for keys.
+        """Separate the patterns for services from the patterns for keys.
 
         A pattern applies to keys only if it contains a slash. Otherwise `*` would also
         prune the keys of other programs, such as Vault.
@@ -65,18 +65,24 @@ class StoredPolicy(NamedTuple):
 
     @property
     def own(self) -> Policy:
-        """The part that files control: the policy without a release's split."""
+        """The policy without a release's split. Settings files control this part."""
         return without_split(self.policy) if self.release else self.policy
 
     def replaced_by(self, wanted: Policy) -> Self:
-        """Return a copy with the wanted policy, but keep a release's default route."""
+        """Return a copy that has the wanted policy.
+
+        During a canary release, the copy keeps the current default route.
+        """
         if self.release:
             wanted = with_default_route(wanted, default_route(self.policy))
         return self._replace(policy=wanted)
 
 
 class PastPolicy(NamedTuple):
-    """One entry of a policy's history. ``is_automatic`` means the leader wrote it."""
+    """One entry of a policy's history.
+
+    ``is_automatic`` is True if the registry's leader wrote the entry on its own.
+    """
 
     policy: Policy
     is_automatic: bool
@@ -97,7 +103,10 @@ class Stored:
 
 
 class KeyChange(NamedTuple):
-    """A change of a key. A new key has ``before.index`` 0; ``after=None`` deletes."""
+    """A change of a key.
+
+    For a new key, ``before.index`` is 0. For a deletion, ``after`` is None.
+    """
 
     name: str
     before: StoredKey
@@ -113,7 +122,10 @@ class ExpectationChange(NamedTuple):
 
 
 class PolicyChange(NamedTuple):
-    """A change of a policy. ``before`` and ``after`` include any release's split."""
+    """A change of a policy.
+
+    During a canary release, ``before`` and ``after`` include the release's split.
+    """
 
     name: str
     before: StoredPolicy
@@ -131,8 +143,9 @@ class Difference:
     # Messages about settings in the files that cannot be applied now.
     blocked: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    # Maps a service's name to a pair: the file's default route, which the registry has
-    # yet to record as applied, and the ETag of the service's current policy.
+    # Maps a service's name to a pair. The first item is the file's default route, which
+    # the registry has not yet recorded as applied. The second item is the ETag of the
+    # service's current policy.
     unrecorded: dict[str, tuple[Policy, str]] = field(default_factory=dict)
 
 
@@ -205,23 +218,23 @@ def _is_same_split(one: Policy, other: Policy) -> bool:
 def _has_replaced_shares(
     wanted: Policy, present: StoredPolicy, history: list[PastPolicy]
 ) -> bool:
-    """Guess whether a file's traffic shares applied until a release replaced them."""
+    """Guess whether a file's traffic shares were in force before a release began."""
     shares, oldest = _shares(wanted), present.policy
     has_later_step = False
     for newer, (oldest, is_automatic) in pairwise(history):
         route, split = default_route(oldest), split_of(oldest)
         if route == default_route(wanted):
             return True
-        # Check whether a person wrote this policy. That is so if the policy is not
-        # automatic, and its split does not come from a release. We recognize a
-        # release's split because it gives 0 % to ANY, the share that names no version.
+        # Check whether a person wrote this policy. That is the case if the policy is
+        # not automatic, and its split does not come from a canary release. A release's
+        # split can be recognized by its 0 % for ANY, the entry that names no version.
         if not (is_automatic or (split and split.pcts.get(ANY) == 0)):
             return shares == _shares(oldest)
         has_later_step |= not newer.is_automatic and route != default_route(
             newer.policy
         )
         # This case occurs if a person put the promoted version into the settings file,
-        # and the next release began afterwards.
+        # and the next canary release began after that edit.
         if has_later_step and len(shares) == 1 and shares == _shares(oldest):
             return True
     seen = [_shares(one.policy) for one in history]
@@ -234,7 +247,7 @@ def _may_precede(
     seen: list[dict[str, float]],
     release: str | None,
 ) -> bool:
-    """Guess whether the file's shares were in force before the release.
+    """Guess whether the file's shares were in force before the canary release.
 
     The guess is based on the oldest known split. We must guess if the history no longer
     reaches back to the start of the release.
@@ -246,8 +259,8 @@ def _may_precede(
     if shares.keys() <= split.pcts.keys() - {*used, ANY, release}:
         return True
     # In a split, the canary is the last version, and the other versions keep their
-    # proportions. If the split belongs to an earlier release, the history shows that
-    # release's rollback or promotion.
+    # proportions. If the split belongs to an earlier release, then the history also
+    # shows how that release ended: by a rollback or by a promotion.
     canary = release if release in used else [*used][-1]
     others = _shares(oldest, without=canary)
     was_running = canary == release or others in seen or {canary: 100} in seen

@@ -79,7 +79,7 @@ def _files_in(folder: str, settings: FileSettings) -> Iterator[str]:
 
 
 class Reader:
-    """Collects the settings of files, and their mistakes."""
+    """Collects the settings from several files, and the mistakes in these files."""
 
     def __init__(self) -> None:
         self.settings = FileSettings()
@@ -126,15 +126,16 @@ class Reader:
         elif letters(section) == "keys":
             for key, given in self._entries(at, self._typed[number][section]):
                 self._add_key((*at, key), key, given)
-        # This name may be an unindented line of a secret value, so do not show it in
-        # the error.
+        # This name may really be a line of a secret value that lacks its indentation.
+        # So do not show the name in the error.
         else:
             self._wrong(at, "this name is neither `services` nor `keys`")
 
     def _entries(self, at: Place, value: object) -> Iterator[tuple[str, object]]:
         """Yield an object's entries.
 
-        Also accepts a list of objects, which is the result of repeated HCL blocks.
+        ``value`` may also be a list of objects, because repeated HCL blocks are parsed
+        into a list.
         """
         for part in value if isinstance(value, list) else [value]:
             if isinstance(part, dict):
@@ -186,8 +187,8 @@ class Reader:
         self._defined_in[what] = self._name
 
     def _wrong(self, at: Place, cause: str) -> None:
-        # Finding the line number is slow in a large file, so skip that for mistakes
-        # that are not shown.
+        # Finding the line number is slow in a large file, so find it only for the
+        # mistakes that will be shown.
         line = self._text.line(at) if len(self.mistakes) < MAX_MISTAKES else 0
         self.mistakes.append(f"{self._name}: line {line}: {cause}")
 
@@ -211,7 +212,7 @@ def written(value: bytes) -> str | dict[str, str]:
 
 
 def document_of(settings: FileSettings) -> Document:
-    """Return the content of a file, sorted by name."""
+    """Convert settings to the content of a settings file, sorted by name."""
     names = sorted({*settings.expectations, *settings.policies})
     services: dict[str, Document] = {name: {} for name in names}
     for name, number in settings.expectations.items():

@@ -53,7 +53,7 @@ _MAX_CONNECTIONS = 50_000
 # instances of a service, and can be long.
 _RUNTIME = {"re2.max_program_size.error_level": UNLIMITED}
 # Envoy waits for this runtime layer at startup, but replicas of version 0.5.0 never
-# send it. So keep the wait short.
+# send the layer. So keep the wait short.
 _LEASE = {"name": EJECTION_LAYER, "rtds_config": ADS | {"initial_fetch_timeout": "1s"}}
 RUNTIME_LAYERS = [
     {"name": "registry", "static_layer": _RUNTIME},
@@ -107,9 +107,9 @@ _NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
 )
 # Matches the calls that go from the public listener to an internal listener by
 # HTTP/1.1. Because we set PASSES_HTTP2_KEY, a call that makes this hop by HTTP/2 may
-# also reach its instance by HTTP/2. To avoid that, all calls make this hop by HTTP/1.1,
-# with two exceptions. gRPC calls need HTTP/2 all the way to the instance, and Envoy
-# accepts non-ASCII URLs only over HTTP/2.
+# also reach its instance by HTTP/2. To avoid that, all calls make this hop by HTTP/1.1.
+# The two exceptions are gRPC calls, which need HTTP/2 all the way to the instance, and
+# calls with non-ASCII URLs, which Envoy accepts only over HTTP/2.
 _BY_HTTP1 = [
     {
         "name": "content-type",
@@ -119,8 +119,8 @@ _BY_HTTP1 = [
     },
     {"name": ":path", "string_match": {"safe_regex": {"regex": "[ -~]*"}}},
 ]
-# Maps the name suffix of each internal Envoy cluster to the route match that selects
-# the calls for that cluster.
+# Maps the name suffix of each internal Envoy cluster to a route match. The match
+# selects the calls that go to that cluster.
 _KINDS: dict[str, Document] = {"": {"headers": _BY_HTTP1}, "/http2": {}}
 _TRAILERS = {"enable_trailers": True}
 # Reject paths with "..;", as Java's servers read /api/..;/admin as /admin.
@@ -201,7 +201,7 @@ def _overload_manager(settings: EnvoySettings) -> Document:
         }
         for action, fraction in _AT_HEAP_FRACTIONS.items()
         # Only a gateway gets these overload actions. A sidecar loads the whole catalog,
-        # which alone could fill the heap.
+        # and the catalog alone could fill its heap.
         if settings.routes
     ]
     return {"resource_monitors": [connections, heap], "actions": actions}
@@ -301,8 +301,8 @@ def _length_mover(*, is_edge: bool) -> Document:
     """Return the filter that hides Content-Length between the two listeners.
 
     HTTP/1.1 allows trailers only if the body has no Content-Length, while HTTP/2 allows
-    trailers and Content-Length together. So the header is renamed for that hop, and
-    then restored.
+    trailers and Content-Length together. So Content-Length is renamed for the hop
+    between the listeners, and then restored.
     """
     hide = [
         {"remove": INNER_LENGTH_HEADER},
@@ -389,7 +389,7 @@ def _internal_cluster(service: str, kind: str) -> Document:
     listener = {"address": {"envoy_internal_address": {"server_listener_name": name}}}
     limits = ("max_connections", "max_pending_requests", "max_requests")
     # Envoy closes a connection after 250 cancelled calls. Allow only one call at a time
-    # on each connection, so that closing it interrupts no other call.
+    # on each connection, so that closing the connection interrupts no other call.
     http2 = {"http2_protocol_options": {"max_concurrent_streams": 1, **_WINDOWS}}
     options = http_options(
         common_http_protocol_options={

@@ -49,8 +49,8 @@ class EnvoySettings:
     zone: str
     listen: Address
     admin_port: int | None
-    # A gateway's routes. Without any, Envoy offers all services, selected by the Host
-    # header.
+    # A gateway's routes. If the list is empty, Envoy offers all services, and the Host
+    # header selects the service.
     routes: list[GatewayRoute]
     trusted_proxies: int
     removed_headers: tuple[str, ...]

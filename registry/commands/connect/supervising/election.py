@@ -136,7 +136,7 @@ class Election:
                 tell(f"{why_lost(lock)}; this instance is a follower")
             return
         # During a shutdown, let the instance finish its drain, but wait only until the
-        # leadership expires. Even after this wait, the program has the full time
+        # leadership expires. This wait does not shorten the time that the program gets
         # between SIGTERM and SIGKILL.
         if is_leaving:
             await asyncio.sleep(self._expires_s - now_s())

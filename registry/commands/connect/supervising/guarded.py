@@ -51,7 +51,7 @@ from registry.support.wording.visible import visible
 LOST = 76
 KILL_SHARE = 5 / 6
 # How long we wait for processes to exit after SIGKILL. SIGKILL is sent when the lock
-# has a sixth of its TTL left. This constant is a sixth of the longest TTL.
+# has a sixth of its TTL left, so this constant is a sixth of the longest allowed TTL.
 KILLED_WITHIN_S = 10.0
 WATCHDOG_START_S = 30.0
 FIRST_POLL_S, POLL_S = 0.005, 0.25
@@ -161,7 +161,7 @@ class GuardedProgram(Program):
         return False
 
     def bind_to(self, lock: Lock) -> None:
-        """Set the deadline at which the program is killed, before the lock expires.
+        """Set the program's kill deadline to shortly before the lock expires.
 
         Call this each time the lock is renewed.
         """
@@ -200,7 +200,7 @@ class GuardedProgram(Program):
     async def end(self, *, within_s: float = math.inf) -> None:
         """Wait for the program to end.
 
-        Kill it after ``within_s``, or at its deadline.
+        Kill it after ``within_s`` or at its kill deadline, whichever comes first.
         """
         if await self._is_gone_within(min(within_s, self._kill_at_s - now_s())):
             return

@@ -18,7 +18,7 @@ FORWARDED_SIGNALS = (
 TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH)
 # After one of these signals, the program's exit counts as orderly, whatever its code.
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
-# The exit codes that shells use. A signal's number is added to KILLED.
+# The exit codes that shells use. After signal N, the code is KILLED + N.
 NOT_FOUND, NOT_EXECUTABLE, KILLED = 127, 126, 128
 
 

@@ -64,8 +64,8 @@ def _members(pid: int) -> list[tuple[int, str, int, bool]]:
     found = []
     for one in _processes():
         with suppress(OSError, IndexError):
-            # Filter with these calls first, as reading /proc/PID/stat of every process
-            # is slow.
+            # Filter by getpgid and getsid first, because it is slow to read
+            # /proc/PID/stat of every process.
             if pid not in (os.getpgid(one), os.getsid(one)):
                 continue
             with open(f"/proc/{one}/stat", "rb") as file:

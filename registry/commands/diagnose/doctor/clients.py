@@ -1,4 +1,4 @@
-"""Checks for repeated mistakes of clients, such as sending an expired token."""
+"""Finds repeated mistakes of clients, such as sending an expired token."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -25,7 +25,7 @@ def client_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Findi
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/refusals?limit=1", token)
     troubles: list[ClientTrouble] = []
-    # Keep one example instance for each pair of a service and a mistake.
+    # Keep one example instance for each (service, mistake) pair.
     ignored: dict[tuple[str, str], str] = {}
     reused: set[str] = set()
     for answer in answers.values():

@@ -1,4 +1,4 @@
-"""Checks for replicas whose data is from another cluster, or has diverged."""
+"""Finds replicas whose data is from another cluster, or has diverged."""
 
 import re
 from collections.abc import Collection, Iterable, Iterator
@@ -11,8 +11,8 @@ from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding
 
 # Matches the id of a restored cluster: a checksum of the restored state, eight more
-# digits, and the index at which its log begins. Older versions wrote random digits
-# instead of the checksum.
+# digits, and the index at which the cluster's log begins. Older versions wrote random
+# digits instead of the checksum.
 _RESTORED = re.compile(r"([0-9a-f]{8})[0-9a-f]{8}-[0-9a-f]+")
 # What a pod of a StatefulSet advertises: NAME-0.HEADLESS-SERVICE.NAMESPACE.svc.
 _POD_URL = re.compile(
@@ -81,11 +81,11 @@ def _members_alone(state: ClusterState) -> Iterator[Finding]:
 
 
 def histories(state: ClusterState) -> Iterator[Finding]:
-    """Report replicas whose log has diverged, and that we could not ask directly.
+    """Report replicas that have a diverged log, and that we could not query.
 
-    When logs diverge, only the side without a leader reports it in ``degraded``. The
-    replicas on the leader's side refuse a diverged replica before they learn its
-    address. So we can ask the diverged replica only if --url names it.
+    When logs diverge, only the side without a leader reports the divergence in
+    ``degraded``. The replicas on the leader's side refuse a diverged replica before
+    they learn its address. So we can query the diverged replica only if --url names it.
     """
     if any(OTHER_HISTORY in status.degraded for status in state.statuses):
         return  # `complaints` reports this case.
@@ -108,7 +108,7 @@ def _without(conflicts: dict[str, set[str]], gone: list[str]) -> dict[str, set[s
 
 
 def conflicts_of(state: ClusterState) -> dict[str, set[str]]:
-    """Map each replica to the peers whose data belongs to another cluster."""
+    """Map each replica to its peers that belong to a different cluster than it does."""
     found: dict[str, set[str]] = {}
     for status, member in state.views:
         if OTHER_CLUSTER in member.trouble_codes:
@@ -179,8 +179,9 @@ def _is_just_restored(state: ClusterState, node_id: str) -> bool:
 def _restored_beside(node_id: str, running: list[str]) -> Finding:
     """Report that a running cluster refuses a restored replica.
 
-    The operator must choose whether to keep the restored replica or the running
-    cluster, because the running cluster may have started empty.
+    The running cluster may have started empty, so its data is not necessarily the right
+    data. The operator must choose whether to keep the restored replica or the running
+    cluster.
     """
     others = in_words(running)
     text = f"a state was restored on {node_id}, but another cluster runs on {others}"
@@ -189,7 +190,11 @@ def _restored_beside(node_id: str, running: list[str]) -> Finding:
 
 
 def _first_state(status: Cluster) -> str:
-    """Return the checksum of a restored state; empty if it may have changed since."""
+    """Return the checksum of a replica's restored state.
+
+    The result is empty if the replica was not restored, or if its state may have
+    changed since the restore.
+    """
     restored = _RESTORED.fullmatch(status.cluster_id)
     return restored[1] if restored and status.term == 0 else ""
 

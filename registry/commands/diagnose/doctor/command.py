@@ -45,8 +45,8 @@ from registry.support.wording.enumerations import in_words
 from registry.wire.findings import Finding
 
 WELL = "all is well"
-# The verdict that replaces WELL if there are notes about services, clients, syncs or
-# backups.
+# The doctor's overall result, in place of WELL, if there are notes about services,
+# clients, syncs or backups.
 CLUSTER_WELL = "the cluster is well"
 FOUND = failures.CommandFailed.exit_code
 ALL_SILENT = (

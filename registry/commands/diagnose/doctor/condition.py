@@ -80,8 +80,8 @@ def complaints(state: ClusterState) -> Iterator[Finding]:
         one
         for status in state.statuses
         for one in rules.complaints(status.node_id, status.degraded, status.reasons)
-        # `clusters` reports these cases, because it knows which replicas have the wrong
-        # data.
+        # The module `clusters` reports these cases, because it knows which replicas
+        # have the wrong data.
         if not (one.code == OTHER_CLUSTER and (conflicts or status.node_id in users))
     ]
     yield from sorted(found, key=lambda one: list(COMPLAINTS).index(one.code))

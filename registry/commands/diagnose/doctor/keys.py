@@ -1,4 +1,4 @@
-"""Checks for keys that any client may change, and sessions that never expire."""
+"""Finds keys that any client may change, and sessions that never expire."""
 
 import os
 import shlex

@@ -16,15 +16,16 @@ from registry.wire.findings import Finding
 from registry.wire.leaks import Limits
 from registry.wire.limits import LEAK_SHARE, LimitUse
 
-# These findings are notes. Only a limit that is reached is a problem.
+# The findings with these codes are only notes. A limit counts as a problem only once it
+# is reached.
 CODES = ("keys_nearly_full", "limit_nearly_full", "locks_nearly_full")
 # The key-value store counts as full at this fraction of its limit, because large values
 # are refused before the limit is reached.
 KEYS_FULL_SHARE = 0.99
 CONNECTIONS_LOW = "connections_low"
 
-# Maps each limit to the prefix of the codes of findings about that limit. The default
-# is "limit".
+# The code of a finding about a limit begins with a prefix. This maps each limit to that
+# prefix. The default prefix is "limit".
 _CODES = {"keys": "keys", "key_bytes": "keys", "sessions": "keys", "locks": "locks"}
 _IN_BYTES = ("memory", "key_bytes", "registration_bytes")
 # The names of these limits are also valid as the KIND of `registry purge`.
@@ -52,7 +53,7 @@ def uses_of(state: ClusterState, named: Sequence[str]) -> Uses:
 def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
     """Report each limit that is at least 80 % used.
 
-    Report a cluster-wide limit once.
+    A cluster-wide limit is reported only once, not for each replica.
     """
     newest = max((status.index for status in state.all_statuses), default=0)
     rows = [
@@ -67,8 +68,8 @@ def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
     for status, use in rows:
         where = "" if use.limit in _OF_CLUSTER else f"{status.node_id}: "
         _, first = reported.setdefault((where, use.limit), (status, use))
-        # Prefer the report of a replica that has seen the usage grow like a leak. A
-        # replica that restarted after the growth knows nothing of it.
+        # Prefer the status of a replica that has seen the usage grow like a leak. A
+        # replica that restarted after the growth knows nothing about that growth.
         if use.looks_like_leak and not first.looks_like_leak:
             reported[where, use.limit] = status, use
     for (where, _), (status, use) in reported.items():

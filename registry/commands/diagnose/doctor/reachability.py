@@ -27,8 +27,8 @@ from registry.wire.findings import Finding
 DUPLICATE = "duplicate_id"
 READER_NOT_ASKED = "read_replica_not_asked"
 NO_ANSWER = reasons.reason(TimeoutError())
-# While a replica reports one of these codes, any disk may hold the only copy of some
-# writes, so the doctor must not advise emptying a disk.
+# While a replica reports one of these codes, any replica's disk may hold the only copy
+# of some writes, so the doctor must not advise emptying a disk.
 HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
 DISK_WAS_EMPTY = (WaitingCode.MORE_MEMBERS, WaitingCode.LEADER_WITH_LOG)
 # Maps each setting that would give us access to a replica to two texts: what we lack,
@@ -82,7 +82,7 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
 
 
 def may_have_leader(state: ClusterState) -> bool:
-    """True if a majority of the replicas is running, but could not be asked."""
+    """True if a majority of the replicas is running, but has not responded to us."""
     silent = sum(replica.status is None for replica in state.replicas)
     return silent - len(not_running(state)) > len(state.replicas) // 2
 
@@ -119,7 +119,8 @@ def silent(state: ClusterState) -> Iterator[Finding]:
         elif replica.node_id in unauthenticated:
             continue
         elif by := _peers_in_contact(state, replica.node_id):
-            if replica.url:  # `not_asked` reports a replica without a URL.
+            # If the replica has no URL, `not_asked` reports it instead.
+            if replica.url:
                 yield _silent_here(state, replica, f"{listed(by)} can reach it")
         # If no member has responded and no leader is known, `no_leader` reports the
         # problem instead.
@@ -181,7 +182,7 @@ def _for_pod(state: ClusterState, node_id: str) -> str:
 
 
 def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
-    """Return whether this replica has connected to each peer, as the peers report it.
+    """Return the peers' reports on whether this replica has connected to them.
 
     Only connections since the peer's start count. An older peer does not report this,
     which gives UNSET.
@@ -192,15 +193,15 @@ def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
 def _may_have_newer_writes(state: ClusterState, node_id: str) -> bool:
     """True if this replica's disk may have writes that the others lack.
 
-    We assume so if this replica has not connected to any peer since the peers started.
-    The peers may have started from outdated disks.
+    We assume so if this replica has not connected to any peer since the peers started,
+    because the peers may have started from outdated disks.
     """
     has_begun = any(status.cluster_id and status.term for status in state.statuses)
     return has_begun and _greeted(state, node_id) == {False}
 
 
 def _can_be_replaced(state: ClusterState, node_id: str) -> bool:
-    """True if this replica's disk certainly has no writes that the others lack."""
+    """True if this replica's disk is certain to hold no write that the others lack."""
     reported = {code for status in state.statuses for code in status.degraded}
     return (
         state.leader is not None
@@ -237,7 +238,10 @@ def outdated_names(state: ClusterState) -> Iterator[Finding]:
 
 
 def outdated_peers(state: ClusterState) -> Iterator[Finding]:
-    """Report peer settings that lack voters, grouped by which voters are missing."""
+    """Report replicas whose list of peers lacks some voters.
+
+    Replicas that lack the same voters share one finding.
+    """
     lacking: dict[str, list[str]] = {}
     for status in state.statuses:
         if outdated := sorted({*status.outdated_peers} - _left_out(state)):
@@ -303,7 +307,7 @@ def _is_unauthenticated(member: Member) -> bool:
 def _is_local_elsewhere(state: ClusterState, replica: Replica) -> bool:
     """True if the replica has a loopback address, and we are on another machine.
 
-    This happens in a container, if the replica's port is published to the host.
+    This happens if the replica runs in a container whose port is published to the host.
     """
     host = urlsplit(replica.url).hostname or ""
     raft = next((m.raft for _, m in state.views if m.node_id == replica.node_id), "")
@@ -384,8 +388,8 @@ def links(state: ClusterState) -> Iterator[Finding]:
 def strays(state: ClusterState) -> Iterator[Finding]:
     """Report addresses in --url that do not respond, and belong to no member.
 
-    Nothing is reported while a member fails to respond, because such an address may be
-    a second address of that member.
+    If any member fails to respond, nothing is reported, because an unresponsive address
+    could then be a second address of that member.
     """
     if not state.is_complete:
         return

@@ -1,4 +1,4 @@
-"""Checks of certificates, the Raft key, tokens and exposed secrets."""
+"""The doctor's checks for certificates, the Raft key, tokens and exposed secrets."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -12,13 +12,14 @@ from registry.wire.advice import finding
 from registry.wire.cluster import Member, SnapshotAccess, TroubleCode
 from registry.wire.findings import Finding
 
-# How a replica authenticates others, in ``raft_security`` and ``secured_by``.
+# The ways in which a replica can authenticate other replicas. These values appear in
+# ``raft_security`` and ``secured_by``.
 CERTIFICATE, KEY = "certificate", "key"
 READ_KEY = "read_replica_key"
 
 
 def is_certificate_refused(member: Member) -> bool:
-    """True if a replica refuses this member's certificate, or the other way round."""
+    """True if the reporting replica or this member refuses the other's certificate."""
     codes = {TroubleCode.THEIR_CERTIFICATE, TroubleCode.OUR_CERTIFICATE}
     return not codes.isdisjoint(member.trouble_codes)
 
@@ -109,7 +110,8 @@ def raft_security(state: ClusterState) -> Iterator[Finding]:
 def tokens(state: ClusterState) -> Iterator[Finding]:
     """Report replicas whose tokens differ from their peers'.
 
-    This uses the peers' views, so it also covers a replica that refuses our token.
+    This check uses what the replicas report about their peers, so it also covers a
+    replica that refuses our token.
     """
     found: list[Finding] = []
     for status in state.statuses:
@@ -127,11 +129,12 @@ def open_http(state: ClusterState) -> Iterator[Finding]:
 
 
 def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
-    """Report problems with snapshots if no token has the permission `backup`.
+    """Report the problems that arise if no token has the permission `backup`.
 
-    The snapshots can then expose the secrets of health checks, and they lack the
-    key-value store. Unlike the other checks, this one sends its own requests, as each
-    replica has its own tokens file. ``named`` holds the addresses in --url.
+    Snapshots can then expose the secrets of health checks, and the snapshots lack the
+    key-value store. Unlike the doctor's other checks, this function sends its own
+    requests, as each replica has its own tokens file. ``named`` holds the addresses in
+    --url.
     """
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/access/snapshot", token)

@@ -42,8 +42,8 @@ MAX_NAMED = 10
 MAX_LISTED = 100
 MAX_BREAKERS = 1_000
 OLD_LISTS = "no replica that answers hears a leader, so their lists may be old"
-# The urgency of each status, for sorting. A status has a higher number if it is less
-# likely to be intended.
+# The urgency of each status, for sorting. The less likely it is that someone intended a
+# status, the higher its number.
 URGENCY = {Status.UNHEALTHY: 3, Status.STARTING: 2, Status.DRAINING: 1}
 
 
@@ -158,7 +158,7 @@ def _without_healthy(
 
 
 def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
-    """Report healthy services that callers cannot find under a blocked name."""
+    """Report healthy services that are blocked, so that callers cannot find them."""
     if names:
         shown = listed([plain(name) for name in names], MAX_NAMED)
         text = f"{shown}: another token's service had the name or a tag's name first"
@@ -190,9 +190,9 @@ def _all_ejected(
 
 
 def _machines(urls: list[str]) -> Iterator[ServiceNote]:
-    """Report machines whose instances are off the list because of the machine.
+    """Report machines whose status takes their instances off the list.
 
-    A failed request is ignored, because older replicas do not know machines.
+    A failed request is ignored, because older replicas do not support machines.
     """
     with suppress(CommandFailed):
         path = "/machines?troubled=true"

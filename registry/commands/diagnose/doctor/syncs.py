@@ -1,4 +1,4 @@
-"""Checks for syncs that are stale, gone or incomplete, and shows datacenter links."""
+"""Finds syncs that are stale, gone or incomplete, and shows datacenter links."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -11,9 +11,10 @@ from registry.wire.findings import Finding
 
 
 def stored_tokens(state: ClusterState) -> Iterator[Finding]:
-    """Report unreviewed restored tokens, used tokens that expire soon, and low space.
+    """Report problems with the tokens that are stored in the cluster.
 
-    The space is that of the cluster's token store.
+    There are three: restored tokens that nobody has reviewed, tokens in use that expire
+    soon, and a token store that is nearly full.
     """
     if (usage := usage_of(state)) is None:
         return
@@ -36,7 +37,10 @@ def stored_tokens(state: ClusterState) -> Iterator[Finding]:
 
 
 def lacking_files(state: ClusterState) -> Iterator[Finding]:
-    """Report tokens files that lack an entry or issuer which the stored tokens need."""
+    """Report tokens files that lack something that the cluster's own tokens need.
+
+    The missing thing is an entry or an issuer.
+    """
     usages = {s.node_id: s.token_store for s in state.statuses if s.token_store}
     if ids := [
         n for n, one in usages.items() if one.entries and not one.allowed_by_file

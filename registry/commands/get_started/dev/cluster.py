@@ -1,8 +1,9 @@
-"""A local cluster: several `registry serve` on loopback, and the folder of their data.
+"""A local cluster: `registry serve` processes on loopback, and their data folder.
 
-The children get sessions of their own, so ctrl-C reaches only the parent, which stops
-them in order. They also read a pipe that only the parent can write to: if the
-parent is killed, they see the end of the pipe and stop by themselves.
+Each child process gets its own process session, so ctrl-C reaches only the parent,
+which stops the children in order. The children also read a pipe that only the parent
+can write to. If the parent is killed, they see the end of the pipe and stop by
+themselves.
 """
 
 import fcntl
@@ -34,7 +35,7 @@ READ_REPLICA = "read replica"
 PORT_STEP = 10
 STOP_S = 10.0
 POLL_TIMEOUT_S = 0.4
-# The only settings that the children inherit from our environment.
+# The only settings that the child processes inherit from our environment.
 INHERITED_SETTINGS = (
     "log_level",
     "request_deadline_seconds",
@@ -269,13 +270,13 @@ def serve_command() -> tuple[str, ...]:
 
 
 def _safe_path(python_path: str) -> str:
-    """Remove the current folder from a PYTHONPATH, including empty entries."""
+    """Remove the current folder from a PYTHONPATH. An empty entry means that folder."""
     entries = python_path.split(os.pathsep)
     return os.pathsep.join(entry for entry in entries if not is_here(entry))
 
 
 def unused_settings(environ: Mapping[str, str]) -> list[str]:
-    """Return the replica settings in our environment that the children do not get."""
+    """Return our environment's replica settings that child processes do not inherit."""
     return sorted(
         name
         for name, setting in BY_ENV.items()
@@ -299,7 +300,7 @@ def child_environment(
     directory: DevDirectory,
     environ: Mapping[str, str],
 ) -> dict[str, str]:
-    """Make the environment of a child: ours, with the settings of this replica."""
+    """Build a child process's environment: ours, plus this replica's settings."""
     inherited = {BY_NAME[name].env for name in INHERITED_SETTINGS}
     child = without_settings(environ)
     child |= {name: environ[name] for name in inherited & environ.keys()}

@@ -48,8 +48,8 @@ class DevView:
     def screen(self, width: int, height: int) -> RenderableType:
         """Draw the cluster, and commands to copy.
 
-        A terminal cuts off what does not fit at the bottom, where the commands are. So
-        the logs of ended replicas get only the lines that are left over.
+        If the screen is too tall, the terminal cuts off its bottom, where the commands
+        are. So the logs of exited replicas get only the lines that are left over.
         """
         above: list[RenderableType] = [
             Text("service-registry, a local cluster of three", style="bold"),

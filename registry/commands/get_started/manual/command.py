@@ -24,8 +24,9 @@ def docs(words: tuple[str, ...], must_search: bool) -> None:
     """Show or search the manual, without a network.
 
     PAGE is a path that a message or an alert cites, or a page's name. Other words are
-    searched for. Without an argument, the command lists all pages. A pipe gets the
-    page as Markdown. The path of an example file prints that file.
+    searched for. Without an argument, the command lists all pages. If the output is
+    piped, the page is printed as Markdown. The path of an example file prints that
+    file.
 
     \b
     Examples:
@@ -57,7 +58,7 @@ def docs(words: tuple[str, ...], must_search: bool) -> None:
 
 def _show(page: Page, text: str) -> None:
     def with_whole_path(link: re.Match[str]) -> str:
-        """Rewrite a link's target as a path that this command accepts."""
+        """Rewrite a Markdown link's target into a path that this command accepts."""
         if link[0].startswith("!"):
             return f"(Picture: {link[1]})"
         return f"[{link[1]}]({page.target(link[2])})"

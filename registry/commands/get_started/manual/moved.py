@@ -28,8 +28,8 @@ MOVED = {
     "docs/tokens.md": "docs/reference/tokens.md",
 }
 
-# Headings that a release had, and where their subject is now. Each key has the page's
-# current path.
+# Maps headings from earlier releases to the place where their subject is now. On the
+# left side, too, each page has its current path.
 MOVED_SECTIONS = {
     "CHANGELOG.md#060-not-released": "CHANGELOG.md#060-2027-01-04",
     "docs/getting-started/concepts.md#what-else-it-does": "docs/index.md",
@@ -72,7 +72,8 @@ MOVED_SECTIONS = {
     "docs/reference/keys.md#patronis-checks": "docs/guides/keys-programs.md#patroni",
 }
 
-# Other headings that a release had. Each leads to its whole page.
+# Other headings from earlier releases of the manual. A link to one of them shows the
+# whole page.
 FORMER_HEADINGS = {
     "docs/guides/consul-clients.md": ("python", "nodejs", "go"),
     "docs/guides/datacenters.md": ("several-datacenters",),

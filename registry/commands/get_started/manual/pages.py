@@ -19,14 +19,14 @@ from registry.commands.get_started.manual.moved import (
 )
 
 CONTENTS = "docs/index.md"
-# The sections of this manual page have moved, and it only links to their new pages. It
+# This page of the manual only links to the pages to which its sections have moved. It
 # must exist as a file, because the alert rules of older releases link to it, and people
 # open those links in a browser.
 REDIRECT = "docs/operations.md"
 CHANGELOG = "CHANGELOG.md"
 # The page with the upgrade steps of the versions that the changelog no longer lists.
 OLDER_VERSIONS = "docs/operations/older-versions.md"
-# Matches those versions in an anchor, which has "050" for 0.5.0.
+# Matches the versions of OLDER_VERSIONS in an anchor. An anchor writes 0.5.0 as "050".
 _OLDER_VERSION = re.compile(r"\b0[1-5]0\b")
 # Matches a Markdown link or image. The first group is its text, and the second group is
 # its target.

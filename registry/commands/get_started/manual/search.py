@@ -13,10 +13,11 @@ from registry.commands.get_started.manual import vocabulary
 from registry.commands.get_started.manual.pages import LINK, Manual
 
 MAX_WORDS = 20
-# A word in a heading counts as this many words in the text.
+# A match in a heading counts as much as this many matches in the text.
 HEADING_WEIGHT = 4
 PAGE_TITLE_WEIGHT = 1
-# The bonus for two words that follow each other as they do in the question.
+# The bonus if two neighbouring words of the question are also neighbours in the
+# section, in the same order.
 PAIR_WEIGHT = 0.5
 # Pages whose path contains one of these texts rank lower. Most questions are about a
 # task, and few are about the internals or a former version.

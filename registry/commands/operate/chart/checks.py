@@ -18,12 +18,13 @@ REFUSE_AFTER_S = 40.0
 # admit a new pod, such as this job's.
 SILENT_FOR_S = 15.0
 PAUSE_S = 1.0
-# This job ignores the configuration errors that begin with one of these texts. They are
-# about files, and the job does not have the replicas' files. Helm's values do not even
-# name all these files, as a webhook such as Vault's may add some.
+# This job ignores the configuration errors that begin with one of these texts. These
+# errors are about files, and the job does not have the replicas' files. Helm's values
+# do not even name all of the replicas' files, because a webhook such as Vault's may add
+# some.
 FILE_ERRORS = ("hana.password_file (",)
-# The errors that this job ignores if it lacks secrets or volumes from which the
-# replicas get settings.
+# The errors that this job ignores if the replicas get settings from secrets or volumes
+# that the job lacks.
 MISSING_SOURCE_ERRORS = (*FILE_ERRORS, "HANA_ODATA_URL is given")
 
 
@@ -67,9 +68,9 @@ def harm_of(change: Change, pods: Survey) -> str:
 
     A StatefulSet replaces its pods from the highest number down, and waits for each new
     pod. It does not check whether the pods with lower numbers are ready. So a replica
-    that is down matters only if a ready pod with a higher number will be stopped.
-    Because of this rule, an upgrade can still repair a pod that the previous upgrade
-    broke.
+    that is down makes the change unsafe only if a ready pod with a higher number will
+    be stopped. Because we refuse only that case, an upgrade can still repair a pod that
+    the previous upgrade broke.
     """
     if (pods.total or 0) > change.pods and not change.is_count_given:
         return (

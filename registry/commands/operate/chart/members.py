@@ -1,10 +1,10 @@
-"""Adds and removes members to match a release's pods, before the StatefulSet changes.
+"""Matches the members to a Helm release's pods, before the StatefulSet changes.
 
 Helm and Argo CD run post-upgrade hooks only when all pods are ready, and a pod becomes
 ready only as a member. So new members are added before their pods exist. They do not
-count toward the majority until they have caught up. Leaving members are also removed
-before the StatefulSet changes, because the StatefulSet deletes their pods immediately,
-while it restarts another pod.
+count toward the majority until they have caught up. Members that are to leave are also
+removed before the StatefulSet changes, because the StatefulSet deletes their pods
+immediately, at the same time as it restarts another pod.
 
 The `registry member` commands run inside a replica's pod, because a cluster without
 tokens accepts a change of its members only from a replica's own machine.
@@ -28,16 +28,16 @@ CONTAINER = "service-registry"
 
 
 def set_members(change: Change, found: Survey, own: Pod) -> None:
-    """Match the members to the pods. Raises ApiFailed or CommandFailed.
+    """Add and remove members until they match the pods.
 
-    It is safe to run this again after either error.
+    Raises ApiFailed or CommandFailed. It is safe to run this again after either error.
     """
     pods = Pods(own)
     if (cluster := _cluster(change, found, pods)) is None:
         return
     members = [one.node_id for one in cluster.members]
-    # Keep members that are not pods of this release, such as a machine during a
-    # migration.
+    # Keep the members that are not pods of this Helm release, such as a replica that
+    # still runs on its own machine during a migration.
     others = [one for one in members if not re.fullmatch(rf"{change.name}-\d+", one)]
     wanted = [*change.pod_names, *others]
     if {*members} == {*wanted}:
@@ -45,9 +45,9 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
     voters = [one for one in cluster.members if one.votes]
     running = [one.node_id for one in voters if connection_to(one) is True]
     # A removed replica refuses writes, but the Kubernetes Service would still route
-    # clients to it. So delete the replica's pod before removing the replica as a
-    # member, unless its vote may be needed for a majority. The StatefulSet creates that
-    # pod again, but the new pod will not become ready.
+    # clients to it. So first delete the replica's pod, and then remove the member. Do
+    # not delete the pod first if the replica's vote may be needed for a majority. The
+    # StatefulSet creates a deleted pod again, but the new pod will not become ready.
     may_stop = all(one.node_id in running for one in voters if one.node_id in wanted)
     leaving = [name for name in running if name not in wanted and may_stop]
     _set(pods, cluster.node_id, [*wanted, *leaving])
@@ -57,10 +57,11 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
 
 
 def _cluster(change: Change, found: Survey, pods: Pods) -> Cluster | None:
-    """Get the cluster's status from a pod that the change keeps.
+    """Get the cluster's status from a pod that will remain after the change.
 
-    If none of these pods has a replica that has caught up, return None. But raise
-    CommandFailed instead if some pod is ready, and the number of pods would change.
+    If no such pod has a replica that has caught up, there are two outcomes. Raise
+    CommandFailed if some pod is ready and the number of pods would change. Otherwise
+    return None.
     """
     hearing = {f"{change.name}-{pod.number}" for pod in found.ready if pod.hears_leader}
     reason = "no replica has caught up"

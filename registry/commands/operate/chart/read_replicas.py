@@ -46,8 +46,8 @@ def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
 def let_members_serve(change: Change, own: Pod) -> None:
     """Give the members the label SERVES, so that they serve clients.
 
-    This is skipped if read replicas serve both now and after the change. So the label
-    is also added if the change removes the read replicas. It is needed then because a
+    This is skipped if read replicas serve both now and after the change. If the change
+    removes the read replicas, the label is still added. It is needed then, because a
     `helm rollback` would make the Services select that label again, and would run no
     job that could add it.
     """

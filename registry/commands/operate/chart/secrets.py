@@ -1,4 +1,4 @@
-"""Creates the missing secrets of a release. It never changes one that exists."""
+"""Creates the missing secrets of a Helm release, and never changes existing ones."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -26,8 +26,8 @@ def ensure(
 def new_token(name: str, *, is_admin: bool) -> dict[str, bytes]:
     """Return the files of a secret: a new token, and its entry for the tokens file."""
     token, digest = token_file.mint()
-    # Always grant `backup`, rather than rely on `discover = ["*"]`. That permission
-    # allows saving snapshots only as long as no entry has `backup`.
+    # Always grant `backup`, rather than rely on `discover = ["*"]`. A token with
+    # `discover = ["*"]` may save snapshots only as long as no entry has `backup`.
     entry = token_file.entry(name, {}, admin=is_admin, backup=True)
     return {"token": token.encode(), "tokens.toml": (entry % digest).encode()}
 

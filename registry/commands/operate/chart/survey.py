@@ -1,8 +1,9 @@
-"""Finds the running replicas of a release, by DNS and `GET /ready`.
+"""Finds the running replicas of a Helm release, by DNS and `GET /ready`.
 
-This method needs neither a token nor a Kubernetes Role. It also notices a dead node at
-once, while Kubernetes reports that node's pods as ready for another 50 s. Like the
-kubelet's probe, our request sends no secret and verifies no certificate.
+This method needs neither a token nor a Kubernetes Role. It also notices a dead
+Kubernetes node at once, whereas Kubernetes reports that node's pods as ready for
+another 50 s. Like the kubelet's probe, our request sends no secret and verifies no
+certificate.
 """
 
 import http.client
@@ -33,7 +34,7 @@ class ReadyPod(NamedTuple):
 
 
 class Survey(NamedTuple):
-    """The pods of a release."""
+    """The pods of a Helm release."""
 
     # How many pods have an address, ready or not. None if DNS did not answer.
     total: int | None

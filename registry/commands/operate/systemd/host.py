@@ -39,7 +39,10 @@ class Account(NamedTuple):
 
 
 class Call(NamedTuple):
-    """A program to run, as ``account``, or as the current user if that is None."""
+    """A program to run.
+
+    It runs under the user ``account``, or under the current user if that is None.
+    """
 
     words: Sequence[str]
     settings: Mapping[str, str] = {}
@@ -94,7 +97,7 @@ class Host:
 
     @classmethod
     def local(cls) -> Self:
-        """Return this machine, with the Python environment that runs this command."""
+        """Describe this machine, and the Python environment that runs this command."""
         program = Path(sysconfig.get_path("scripts"), "registry")
         loaded = [*map(Path, (sys.executable, re.__file__, click.__file__, __file__))]
         is_root_user = os.geteuid() == 0
@@ -199,7 +202,10 @@ class Credential(NamedTuple):
 
 
 def sources_of(credentials: Sequence[Credential]) -> dict[str, str]:
-    """Return settings that name the source files, to test them before installing."""
+    """Return settings that point to the credentials' source files.
+
+    With these settings, we can test the files before we install them.
+    """
     if missing := {str(one.source) for one in credentials if not one.source.is_file()}:
         raise WrongSetting(f"no such file: {', '.join(sorted(missing))}")
     return {one.setting: str(one.source.absolute()) for one in credentials}
@@ -214,7 +220,7 @@ def read_settings(path: Path) -> str:
 
 
 def write_settings(path: Path, text: str) -> None:
-    """Write a settings file. It may hold a password, so keep its owner and mode."""
+    """Write a settings file, keeping its owner and mode: it may hold a password."""
     mode = 0o644
     owner: Account | None = None
     if path.exists():
@@ -224,7 +230,7 @@ def write_settings(path: Path, text: str) -> None:
 
 
 def make_folder(path: Path, mode: int = 0o755, owner: Account | None = None) -> None:
-    """Make a missing folder with this mode, whatever the umask is."""
+    """Create a folder if it is missing. It gets ``mode``, regardless of the umask."""
     if path.is_dir():
         return
     make_folder(path.parent)

@@ -134,7 +134,7 @@ def _require_members(changes: Mapping[str, str]) -> None:
 
 
 def _check_wrapper(host: Host) -> None:
-    """Refuse to overwrite anything but an old wrapper or a link to our program."""
+    """Refuse to overwrite anything but an old wrapper or a symlink to our program."""
     path = host.root / WRAPPER
     if path in (host.program, host.program.resolve()):
         problem = f"the program is {path}, where a script that calls it must go"
@@ -236,8 +236,8 @@ def _steady_status(host: Host) -> str:
         good_polls = good_polls + 1 if state.is_active and state.status else 0
         if good_polls > STEADY_S * POLLS_PER_S:
             return state.status
-        # Allow one restart, because the first process that exits may still have had the
-        # old settings.
+        # Tolerate one restart, because the process that exited first may still have
+        # been running with the old settings.
         if state.restarts >= before + 2:
             problem = "the replica is installed, but fails; systemd keeps trying"
             raise host.failure_of(UNIT, problem)

@@ -178,8 +178,8 @@ def create(url: str, output: str, **given: Any) -> None:
 def list_tokens(url: str, output: str, name: str | None) -> None:
     """Show the tokens of the cluster, or of TOKENS_FILE.
 
-    The cluster's list includes the files of all replicas. Times are in UTC, and the
-    last use is known to the hour.
+    The cluster's list includes the entries in the tokens files of all replicas. Times
+    are in UTC, and a token's last use is accurate to the hour.
 
     \b
     Examples:

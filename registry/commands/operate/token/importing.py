@@ -38,9 +38,9 @@ def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) ->
     """Copy the entries of TOKENS_FILE into the cluster.
 
     Clients keep their secrets, and the file is not changed. An entry with the
-    permission admin or backup is copied only if --name names it. The file must keep one
-    entry with each of these permissions, and a copy in the cluster would stay valid
-    after you replace the entry in the file.
+    permission admin or backup is copied only if --name names it. The reason is that the
+    file must keep one entry with each of these two permissions. If you later replace
+    such an entry in the file, its duplicate in the cluster would stay valid.
 
     \b
     Example:
@@ -75,7 +75,7 @@ def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) ->
 
 
 def _batches(entries: Iterable[TokenEntry]) -> Iterator[list[TokenEntry]]:
-    """Split the entries into requests.
+    """Split the entries into batches, one for each request.
 
     Entries with the same name stay together, in order.
     """

@@ -26,8 +26,8 @@ NO_BACKUP = (
     "No key can be written while no entry has `backup`; `admin` does not count. See"
     " docs/operations/backups.md#the-token-for-backups"
 )
-# Matches the start of an error message that the tokens file's parser gives for a new
-# entry.
+# Matches the start of the parser's error message about a mistake in a new entry of the
+# tokens file.
 _IN_ENTRY = re.compile(
     r"line \d+: token 1 \(.*?\) (?:has (\w+) = |needs a (name|per_second) )"
 )

@@ -121,7 +121,7 @@ def patterns_of(given: Mapping[str, Sequence[str]]) -> dict[Permission, Sequence
 
 
 def note_single_keys(given: Mapping[str, Sequence[str]]) -> None:
-    """Warn of key patterns without a star, which are often meant as folders."""
+    """Warn of key patterns without a star: their author often means a folder."""
     keys = dict.fromkeys(key for permission in PER_KEY for key in given[permission])
     for key in keys:
         if prefix_of(key) is None and (folder := f"{key}/{EVERY}") not in keys:
@@ -131,6 +131,6 @@ def note_single_keys(given: Mapping[str, Sequence[str]]) -> None:
 
 
 def as_word(pattern: str) -> str:
-    """Return a pattern, in quotes if it would not read as one word."""
+    """Return a pattern, in quotes if it has spaces or characters that need escapes."""
     quoted = toml_texts([pattern])
     return pattern if quoted[1:-1] == pattern and " " not in pattern else quoted

@@ -22,7 +22,10 @@ def require_stdout() -> None:
 
 
 def print_secret(text: str, remedy: str) -> None:
-    """Write to stdout. Raises CommandFailed with the ``remedy`` if that fails."""
+    """Write a secret to stdout.
+
+    If that fails, raise CommandFailed with ``remedy`` as the advice.
+    """
     try:
         click.echo(text)
     except OSError as error:

@@ -43,8 +43,8 @@ def _permissions(one: Token, *, with_id: bool = False) -> str:
     words = [f"id={one.id}"] if with_id else []
     for field in (*_KNOWN_BY, *CLEARED):
         value, label = getattr(one, field), field.replace("_", "-")
-        # Show the permission `report` even if its list is empty. That is not the same
-        # as omitting it: an omitted `report` has the same value as `discover`.
+        # Show the permission `report` even if its list is empty. An empty list differs
+        # from an omitted `report`, which defaults to the value of `discover`.
         if isinstance(value, tuple) and (value or field == "report"):
             words.append(f"{label}={', '.join(map(as_word, value)) or '(none)'}")
         elif value:
@@ -55,7 +55,7 @@ def _permissions(one: Token, *, with_id: bool = False) -> str:
 def _last_use(one: Token, since: str | None) -> str:
     """Format a token's last use.
 
-    The records of token use are complete from the time ``since`` on.
+    ``since`` is the time from which every use of a token has been recorded.
     """
     if used := one.last_used_at:
         return f"{used[:13]}h" if since and used >= since else f"{_day(used)} or later"

@@ -1,8 +1,9 @@
 """The instances and calls of each version, minute by minute for the last hour.
 
-Each replica keeps this in memory, so it knows nothing of the time before its start.
-Otherwise all replicas show the same charts: calls and chart marks use the log's
-timestamps, and all replicas sample the instances at the same wall-clock times.
+Each replica keeps this data in memory, so it knows nothing of the time before its
+start. Apart from that gap, all replicas show the same charts: calls and chart marks use
+the log's timestamps, and all replicas sample the instances at the same wall-clock
+times.
 
 When a service is evicted to save memory, its charts have no data for the time before
 the eviction.
@@ -149,7 +150,7 @@ class LastHour(Listener):
             await self._last_minute.forget_old()
 
     async def look(self, at_ms: int) -> None:
-        """Record the instance counts and outages, dated just before ``at_ms``."""
+        """Record the instance counts and outages, with a time just before ``at_ms``."""
         is_set_back, self._looked_ms = at_ms < self._looked_ms - MINUTE_MS, at_ms
         if is_set_back or not self._context.view().caught_up:
             self.restored()

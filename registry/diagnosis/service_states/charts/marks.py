@@ -33,7 +33,8 @@ _OUTAGE_TEXTS = {
     ProblemCode.UNROUTED: "down: its policy led to no instance",
     ProblemCode.CALLS_FAIL: "down: nearly all calls failed",
 }
-# The outages that the catalog stores. They end when an instance is listed.
+# The problem codes of the outages that the catalog stores. These outages end when an
+# instance is listed.
 _STORED = (ProblemCode.LOST, ProblemCode.UNHEALTHY, ProblemCode.MISSED)
 
 
@@ -80,8 +81,8 @@ class PastOutages(Listener):
     """Remembers past outages, because the catalog stores only the current ones.
 
     If the catalog stores an outage, we record the outage when its log entry is applied.
-    So even a short outage is kept. Other outages show only in a service's verdict, and
-    ``judge`` finds them.
+    So even a short outage is kept. Outages that the catalog does not store are visible
+    only when a service's state is evaluated. The method ``judge`` finds those.
     """
 
     def __init__(self, catalog: Catalog, versions: Versions) -> None:
@@ -93,7 +94,7 @@ class PastOutages(Listener):
         self.down: set[str] = set()
 
     def restored(self) -> None:
-        """Keep the outages; the next call of ``judge`` corrects them."""
+        """Keep the outages after a restore; the next ``judge`` call corrects them."""
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
         if down := self._catalog.outages.down:
@@ -118,7 +119,7 @@ class PastOutages(Listener):
         return is_down and catalog.failovers.get(name) is None
 
     def suspects(self) -> set[str]:
-        """Return the services that need ``judge`` even if no instance has changed."""
+        """Return the services to pass to ``judge`` even if no instance has changed."""
         catalog, calls = self._catalog, self._versions.traffic.failing
         outages = (name for name, one in calls.streaks.items() if one.outage_ms)
         failing = set(map(plain_name, (*outages, *calls.waits)))

@@ -47,7 +47,7 @@ class Minutes(msgspec.Struct, gc=False):
     ) -> None:
         """Add calls, spread evenly over the minutes from ``begin_ms`` to ``end_ms``.
 
-        The part of the calls before ``known_ms`` is left out.
+        The calls that would fall before ``known_ms`` are left out.
         """
         values, last = self._values, (end_ms - 1) // MINUTE_MS
         if last > self.newest:

@@ -316,7 +316,7 @@ KEYS = {
 
 
 def outcome_in(output: str) -> str:
-    """Return the line of `registry canary --steps` that reports the outcome."""
+    """Find the line that reports the outcome in `registry canary`'s output."""
     lines = output.splitlines() or ["The release has ended without a word."]
     errors = (line for line in lines if line.startswith("Error: "))
     return next(errors, lines[-1]).removeprefix("Error: ")

@@ -28,7 +28,8 @@ class DemoService(NamedTuple):
     version: str
     # The hosts of its instances, as positions in ``ZONES``.
     hosts: tuple[int, ...]
-    # Maps each path of the service to the URLs that it calls to answer a request.
+    # Maps each path of the service to the URLs that the service calls when it handles a
+    # request for that path.
     paths: Mapping[str, tuple[str, ...]]
 
 
@@ -106,9 +107,10 @@ Program = DemoInstance | Customers | Command
 def choose_hosts() -> tuple[str, ...]:
     """Return three hosts that all lead to this machine.
 
-    Linux listens on every address of 127.0.0.0/8, so any client can call the shop, also
-    through DNS and xDS. macOS has only 127.0.0.1, so on macOS the hosts are names,
-    which the shop resolves by itself, as curl and browsers do.
+    On Linux, the hosts are addresses in 127.0.0.0/8, all of which lead to this machine.
+    So any client can call the shop, even through DNS and xDS. macOS has only 127.0.0.1,
+    so there the hosts are names. The shop resolves these names by itself, as curl and
+    browsers do.
     """
     try:
         for address in _ADDRESSES:

@@ -79,7 +79,7 @@ def _moments(
 
 
 def _resume(actions: list[Action]) -> list[Message]:
-    """Let each action take a step, and remove those that are over."""
+    """Let each action take a step, and remove the actions that have finished."""
     news = []
     for action in list(actions):
         try:

@@ -29,7 +29,8 @@ class Order(msgspec.Struct, frozen=True):
     start: tuple[Program, ...] = ()
     stop: tuple[str, ...] = ()
     kill: tuple[str, ...] = ()
-    # True if the service ``HANGING`` should hang. Every request repeats this value.
+    # True if the service ``HANGING`` should hang. Every request to the launcher
+    # includes this value.
     hangs: bool = False
 
 

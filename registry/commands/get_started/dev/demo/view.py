@@ -37,7 +37,7 @@ KEY_COLUMNS = ("ihs", "le", "br")
 
 
 class Calls(NamedTuple):
-    """The customers' requests of the last seconds."""
+    """Counts of the customers' requests in the last few seconds."""
 
     succeeded: int = 0
     failed: int = 0
@@ -80,7 +80,7 @@ class Moment:
 
     @property
     def console(self) -> str:
-        """The URL of a replica that runs."""
+        """The console's URL, at a running replica if there is one."""
         running_first = sorted(self.replicas, key=lambda s: s.exit_code is not None)
         return running_first[0].member.url if running_first else ""
 
