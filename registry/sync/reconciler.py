@@ -233,7 +233,7 @@ class Reconciler:
         return set(known.machine).issuperset(wanted.machine)
 
     def _by_id(self, wanted: Sequence[WantedInstance]) -> dict[str, WantedInstance]:
-        """Index the wanted copies by id. If two share an id, prefer the listed one."""
+        """Index the wanted copies by id. If two share an id, keep the existing one."""
         found: dict[str, WantedInstance] = {}
         self._duplicates = []
         for one in wanted:

@@ -18,8 +18,8 @@ class Source(ABC):
     """Follows pods, containers, files or another datacenter.
 
     1. ``follow`` calls ``changed`` once it has a complete list, and after each change.
-    2. It calls ``failed`` when its list may be outdated, and ``changed`` when it is
-       current again. In between, the reconciler changes no copy.
+    2. It calls ``failed`` when its list may be outdated, and ``changed`` when the list
+       is current again. In between, the reconciler changes no copy.
     """
 
     # "kubernetes", "docker", "files" or "datacenter".
@@ -60,7 +60,7 @@ class Source(ABC):
     def deposed(
         self, listing: SourceListing, copies: Iterable[Copy]
     ) -> list[WantedInstance]:
-        """Return the copies that must lose the tag ``leader``, already without it."""
+        """Return the copies that must lose the tag ``leader``, with the tag removed."""
         return []
 
     def report_fields(self) -> dict[str, object]:

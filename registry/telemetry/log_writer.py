@@ -178,7 +178,7 @@ def _write_text(stream: TextIO, data: bytes) -> None:
 
 
 def write_all(descriptor: int, data: bytes) -> None:
-    """Write all of ``data``. After an OSError a part of it may be written."""
+    """Write all of ``data``. After an OSError, a part may have been written."""
     left = memoryview(data)
     while left:
         try:

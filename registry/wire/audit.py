@@ -42,7 +42,7 @@ class AuditCoverage(Struct):
     # False if the replica runs without tokens. It then records no changes of the kind
     # ``write``.
     has_tokens: bool
-    # True if the replica holds older matching records than the list has room for.
+    # True if the list had no room for the replica's oldest matching records.
     is_cut: bool = False
 
 

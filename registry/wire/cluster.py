@@ -209,14 +209,15 @@ class LastBackup(Struct, frozen=True, gc=False):
 class Cluster(Struct):
     """The cluster, as the replica that answers sees it.
 
-    `reasons` explains those codes in `degraded` that concern keys, tokens and
-    certificates. `open` is true if clients on other machines need neither a token nor a
-    certificate. `raft_security` is the authentication that this replica accepts from
-    its peers. `client_address` is where the request came from. Only the leader fills
-    `partly_reachable`. `waiting_code` is the machine-readable form of `waiting_for`.
-    `outdated_peers` has the sorted ids of the voters that are missing from this
-    replica's SERVICE_REGISTRY_PEERS, or have an outdated address there. `non_members`
-    has the ids of the replicas that keep connecting, but are not members.
+    `reasons` explains those codes in `degraded` that concern key files, tokens,
+    certificates or a lagging replica. `open` is true if clients on other machines need
+    neither a token nor a certificate. `raft_security` is the authentication that this
+    replica accepts from its peers. `client_address` is where the request came from.
+    Only the leader fills `partly_reachable`. `waiting_code` is the machine-readable
+    form of `waiting_for`. `outdated_peers` has the sorted ids of the voters that are
+    missing from this replica's SERVICE_REGISTRY_PEERS, or have an outdated address
+    there. `non_members` has the ids of the replicas that keep connecting, but are not
+    members.
 
     `read_replicas` has the connected read replicas, which are not in `members`. A read
     replica sets `is_read_replica`, names its `feeder`, always lists itself, and shows

@@ -61,7 +61,7 @@ class Kind[Value]:
     schema: Schema
 
     def then[Other](self, convert: Callable[[Value], Other]) -> Kind[Other]:
-        """Return a kind that converts the checked value."""
+        """Return a ``Kind`` that converts the checked value."""
 
         def check(value: object, field: str, context: object) -> Other:
             return convert(self.check(value, field, context))
@@ -69,7 +69,7 @@ class Kind[Value]:
         return Kind(check, self.schema)
 
     def saying(self, rule: str) -> Kind[Value]:
-        """Return a kind that refuses every wrong value with the same sentence."""
+        """Return a ``Kind`` that refuses every wrong value with the same sentence."""
 
         def check(value: object, field: str, context: object) -> Value:
             try:
@@ -99,7 +99,7 @@ class Field[Value]:
     other_words: tuple[str, ...] = ()
 
     def check(self, value: object) -> Value:
-        """Check one value, for a kind that needs no context."""
+        """Check one value, for a ``Kind`` that needs no context."""
         return self.kind.check(value, self.name, None)
 
 
@@ -203,7 +203,7 @@ def _lengths(min_length: int, max_length: int) -> Schema:
 
 
 def tested(rule: str, schema: Schema, is_right: Callable[[Any], object]) -> Kind[Any]:
-    """Return a kind that accepts the values that pass ``is_right``.
+    """Return a ``Kind`` that accepts the values that pass ``is_right``.
 
     ``rule`` describes the test for the error message.
     """
@@ -217,7 +217,7 @@ def tested(rule: str, schema: Schema, is_right: Callable[[Any], object]) -> Kind
 
 
 def text(max_length: int, min_length: int = 0) -> Kind[str]:
-    """Return the kind of a printable text. ``min_length`` is 0 or 1."""
+    """Return the field type for printable texts. ``min_length`` is 0 or 1."""
 
     def check(value: object, field: str, _: object) -> str:
         if min_length and value == "":
@@ -228,7 +228,7 @@ def text(max_length: int, min_length: int = 0) -> Kind[str]:
 
 
 def any_text(max_length: int) -> Kind[str]:
-    """Return the kind of a text that may hold any characters."""
+    """Return the field type (``Kind``) for texts with any characters."""
 
     def check(value: object, field: str, _: object) -> str:
         found = string(value, field)
@@ -240,7 +240,7 @@ def any_text(max_length: int) -> Kind[str]:
 
 
 def matching(pattern: re.Pattern[str], rule: str) -> Kind[str]:
-    """Return the kind of a text that matches a pattern; ``rule`` describes it."""
+    """Return the field type for texts that match ``pattern``, described by ``rule``."""
 
     def check(value: object, field: str, _: object) -> str:
         if not isinstance(value, str) or pattern.fullmatch(value) is None:
@@ -253,7 +253,7 @@ def matching(pattern: re.Pattern[str], rule: str) -> Kind[str]:
 def one_of[Word: str](
     words: Iterable[Word], meant: Callable[[str], str | None] = str
 ) -> Kind[Word]:
-    """Return a kind that accepts these words. ``meant`` corrects spellings."""
+    """Return a ``Kind`` that accepts these words. ``meant`` corrects spellings."""
     known: dict[str | None, Word] = {word: word for word in words}
     rule = f"must be one of {', '.join(word or '(empty)' for word in known)}"
 
@@ -274,7 +274,7 @@ def any_case(word: str) -> str:
 
 
 def integer(low: int, high: int) -> Kind[int]:
-    """Return the kind of a whole number."""
+    """Return the field type (``Kind``) for whole numbers."""
 
     def check(value: object, field: str, _: object) -> int:
         if type(value) is int and low <= value <= high:
@@ -293,7 +293,7 @@ def whole(low: int, high: int) -> Kind[int]:
 
 
 def number(low: float, high: float) -> Kind[float]:
-    """Return the kind of a number that may be a fraction."""
+    """Return the field type (``Kind``) for numbers, including fractions."""
 
     def check(value: object, field: str, _: object) -> float:
         found = scalars.number(value)
@@ -307,7 +307,7 @@ def number(low: float, high: float) -> Kind[float]:
 
 
 def seconds(low: float, high: float) -> Kind[float]:
-    """Return the kind of a duration: seconds, or a text such as 1m30s or PT10S."""
+    """Return the field type for durations: seconds, or texts like 1m30s or PT10S."""
 
     def check(value: object, field: str, _: object) -> float:
         found = duration(value, field)

@@ -7,7 +7,7 @@ from registry.wire.times import Time
 
 
 class KeyFolder(Struct):
-    """A folder, with the number of readable keys in it and its subfolders."""
+    """A folder, with the number of readable keys in it and in its subfolders."""
 
     name: str
     key_count: int

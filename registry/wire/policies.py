@@ -38,7 +38,8 @@ class OwnPolicy(Struct):
 class OwnPolicies(Struct):
     """The policies of the services that the client may discover, by name.
 
-    `records_applied` is true once the cluster can record applied routes.
+    `records_applied` is true once the cluster can record the routes that `registry
+    apply` has accepted.
     """
 
     policies: Essential[list[OwnPolicy]]
@@ -47,7 +48,7 @@ class OwnPolicies(Struct):
 
 
 class AppliedRoute(Struct):
-    """The route that `registry apply` recorded. `applied` has it as a policy."""
+    """The route that `registry apply` recorded. `applied` wraps it in a policy."""
 
     applied: Essential[dict[str, Any]]
 

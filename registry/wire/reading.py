@@ -112,7 +112,7 @@ def _fields(
 
 
 def _choices(shape: inspect.Type) -> dict[type, inspect.Type]:
-    """Map each JSON type to the member of a union that has this type.
+    """Map each JSON type to the matching alternative of a union.
 
     ``object`` stands for any type.
     """

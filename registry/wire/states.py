@@ -26,7 +26,7 @@ class HealthState(StrEnum):
     DEGRADED = auto()
     HEALTHY = auto()
     IDLE = auto()
-    # It lists no instance, and an operator has accepted that.
+    # The service lists no instance, and an operator has accepted that.
     DISMISSED = auto()
     # As far as the catalog remembers, no service has had this name.
     UNKNOWN = auto()
@@ -172,17 +172,17 @@ class ServiceHealth(Struct, omit_defaults=True):
 
     @property
     def others(self) -> int:
-        """The number of its instances that are registered, but not listed."""
+        """The number of the service's instances that are registered, but not listed."""
         return self.unhealthy + self.cut_off + self.starting + self.drained
 
     @property
     def is_excused(self) -> bool:
-        """True if an operator has accepted that it lists no instance."""
+        """True if an operator has accepted that the service lists no instance."""
         return self.health == "dismissed" or (self.expected == 0 and not self.problems)
 
     @property
     def has_ended_drained(self) -> bool:
-        """True if its last instance has ended during a drain or a maintenance."""
+        """True if the service's last instance ended during a drain or a maintenance."""
         kind = self.last_change.cause_kind if self.last_change else ""
         return kind == CauseKind.DRAINED and not self.others
 
@@ -228,7 +228,7 @@ class HealthList(Struct):
 
     @property
     def described(self) -> list[ServiceHealth]:
-        """The `services`, and then the healthy ones that are slow."""
+        """The entries of `services`, followed by the healthy entries of `slow`."""
         return [*self.services, *(s for s in self.slow if s.health == "healthy")]
 
     def having(self, health: str) -> list[ServiceHealth]:

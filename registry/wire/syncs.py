@@ -98,7 +98,7 @@ class Export(Struct):
 
 
 class Syncs(Struct):
-    """One part of the list of syncs, which is sorted by name."""
+    """One part of the list of syncs. The list is sorted by name."""
 
     syncs: Essential[list[Sync]]
     next: str | UnsetType = UNSET
@@ -174,7 +174,7 @@ class Copy(Struct, frozen=True, gc=False):
 
 
 class Copies(Struct):
-    """One part of the list of a sync's copies, which is sorted by id."""
+    """One part of the list of a sync's copies. The list is sorted by id."""
 
     copies: Essential[list[Copy]]
     next: str | UnsetType = UNSET

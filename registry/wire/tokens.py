@@ -101,15 +101,15 @@ class TokenWritten(TokensConfirmed, kw_only=True, omit_defaults=True):
 
 
 class ImportedToken(Struct, omit_defaults=True):
-    """What an import did with one entry."""
+    """What `POST /tokens/import` did with one token entry."""
 
     name: str
     fate: Essential[Fate]
-    # Why it was refused.
+    # Why the entry was refused.
     detail: str = ""
 
 
 class TokensImported(TokensConfirmed, kw_only=True):
-    """The entries of an import, in the order of the request."""
+    """The token entries of a `POST /tokens/import`, in the order of the request."""
 
     entries: Essential[list[ImportedToken]]

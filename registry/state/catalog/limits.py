@@ -94,8 +94,9 @@ MAX_BYTES = 2 * 1024**3
 # A link may add a copy only while the catalog is below this share of its limits on
 # registrations, services and bytes.
 LINKS_SHARE = 0.5
-# The most expired registrations (and their bytes) that are remembered so that a
-# heartbeat can revive them. Beyond that, the oldest are dropped.
+# Expired registrations are remembered so that a heartbeat can revive them. These are
+# the limits on their number and their total size. Beyond a limit, the oldest are
+# dropped.
 MAX_GONE = 100_000
 MAX_GONE_BYTES = 256 * 1024**2
 # How many ended registrations are remembered for `registry why`. Such a registration

@@ -48,8 +48,9 @@ from registry.state.catalog.views import Catalog
 # After a restore, the old state is freed in steps. Each applied log entry frees this
 # many items of the old state, which takes a fraction of a millisecond.
 _FREED_AT_ONCE = 500
-# The most replaced states that may wait to be freed in steps. They pile up if snapshots
-# arrive faster than log entries. Beyond this limit, the oldest is freed at once.
+# At most this many replaced states may wait to be freed in steps. They pile up if
+# snapshots arrive faster than log entries. Beyond this limit, the oldest is freed at
+# once.
 _MAX_REPLACED = 2
 
 Handler = Callable[[State, int, Any], Outcome]
@@ -148,7 +149,7 @@ class Listener(ABC):
         return
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
-        """The entry at ``index`` is applied. ``events`` has its events, often none."""
+        """The log entry at ``index`` was applied, and caused ``events``, if any."""
         return
 
     def renewed(self, command: Renew) -> None:

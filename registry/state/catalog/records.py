@@ -108,8 +108,8 @@ class Crowd:
     then the service's elected leader, then the newest instance. A heap finds the
     representative, because thousands of monitoring targets may share one address.
 
-    Invariant: the heap ``_ranks`` holds the current rank of each member. It may also
-    hold outdated ranks.
+    Invariant: the heap ``_ranks`` holds the current rank of each instance. The heap may
+    also hold outdated ranks.
     """
 
     __slots__ = ("_ranks", "healthy", "members")
@@ -324,12 +324,12 @@ def is_machine(key: InstanceKey) -> bool:
 
 
 def key_of(registration: Registration) -> Key:
-    """Return the key of a registration's address."""
+    """Return the ``Key`` of a registration's address."""
     return (registration.name, registration.host, registration.port)
 
 
 def instance_key(registration: Registration) -> InstanceKey:
-    """Return the key of a registration's instance."""
+    """Return the ``InstanceKey`` of a registration's instance."""
     name, host, port = registration.name, registration.host, registration.port
     if registration.is_separate:
         return (name, host, port, registration.service_id)

@@ -178,8 +178,8 @@ class SchemaOf:
     policy_history = _Rule(12)
     # Replicas write traffic metrics for each version and instance to the Raft log.
     version_traffic = _Gate(12)
-    # An xDS route can refer to an Envoy cluster by a name that is made from its
-    # subsets. An older replica would not recognize such a name.
+    # An xDS route can refer to an Envoy cluster by a name that spells out that
+    # cluster's subsets. An older replica would not recognize such a name.
     stable_cluster_names = _Gate(12)
 
     # A Consul session that has no TTL can end when its machine leaves or is removed.
@@ -241,7 +241,7 @@ class SchemaOf:
     given_up_calls = _Gate(
         14, "given-up calls count in the traffic and the state of a service"
     )
-    # The default route that `registry apply` has last accepted is recorded.
+    # The catalog records the default route that `registry apply` last accepted.
     applied_routes = _Gate(
         14, "`registry apply` knows whether a file's shares of versions have changed"
     )

@@ -143,8 +143,9 @@ class State(Stores):
             since_ms = slot.since_ms
         kind = SeparateSlot if registration.is_separate else Slot
         key = own[:3] if slot is None else slot.key
-        # Show the registration's new instance before removing it from its old instance,
-        # so that the service does not disappear when a registration moves.
+        # Show the registration's new instance before removing the registration from its
+        # old instance, so that the service does not disappear when a registration
+        # moves.
         self.show(kind(key, ids, status, cause, since_ms), when)
         if former is not None:
             self.instances.weigh(former, -1)
@@ -493,7 +494,7 @@ class State(Stores):
     ) -> None:
         """Remove a registration from its instance.
 
-        If it was the last, end the instance.
+        If the instance has no other registration, end the instance.
         """
         slot = self.instances.slot_of(registration)
         service_id = registration.service_id

@@ -268,7 +268,7 @@ class Catalog(Stores):
         return self.instances.leases.get(ServiceId(service_id))
 
     def maintenance(self, service_id: str) -> Drain | None:
-        """Return a registration's maintenance, even if another service evicted it."""
+        """Return the maintenance of a current or an evicted registration."""
         wanted, gone = ServiceId(service_id), self.tombstones.gone
         return self.drains.maintenance.get(wanted) or gone.maintenance.get(wanted)
 

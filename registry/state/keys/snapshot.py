@@ -62,7 +62,7 @@ class _Sessions(_Items, frozen=True, tag="sessions"):
 
 
 class _MixedSessions(_Sessions, frozen=True, tag="mixed_sessions"):
-    # Schema 13: sessions, with a flag for each that marks a ``NodeSession``.
+    # Schema 13: sessions, each with a flag that is True for a ``NodeSession``.
     end_with_node: list[bool]
 
 

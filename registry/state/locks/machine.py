@@ -102,7 +102,7 @@ class LocksMachine(KeysMachine):
         return outcomes.encode(Outcome(code))
 
     def end_moved_leads(self) -> None:
-        """End the election lock of each leader that a catalog command has moved."""
+        """End the election lock of each service's leader whose address changed."""
         moved = self._state().elections.moved
         while moved:
             service, when = moved.pop()

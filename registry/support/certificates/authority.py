@@ -45,7 +45,7 @@ def sign(
     names: Iterable[x509.GeneralName],
     until: datetime | None = None,
 ) -> Files:
-    """Return a certificate with a new private key. It never outlasts its authority.
+    """Return a new private key, and a certificate that never outlasts its authority.
 
     Raises ValueError if the authority cannot sign.
     """

@@ -1,9 +1,9 @@
 """Manages a folder with a certificate authority and the replicas' certificates.
 
     ca.pem          the authorities that the cluster trusts; two during a change
-    ca.key          the key of the authority that signs
+    ca.key          the private key of the authority that signs
     old-ca.key      the former ca.key, after a change
-    ID.pem, ID.key  the certificate and the key of a replica
+    ID.pem, ID.key  the certificate and the private key of a replica
 
 A file is a replica's certificate if an authority in ca.pem has signed it, and one of
 its DNS names equals its file name without the suffix. Any other certificate in the

@@ -10,7 +10,7 @@ from registry.support.kubernetes.pod import Pod
 
 
 class _Secret(msgspec.Struct):
-    # msgspec reads and writes bytes as base64, as Kubernetes does.
+    # Like Kubernetes, msgspec encodes bytes in base64.
     data: dict[str, bytes] = {}
 
 

@@ -44,8 +44,8 @@ def canonical_host(host: str) -> str:
     its shortest form (RFC 5952), and an IPv4-mapped address becomes the IPv4 address. A
     dot at the end of a name stays: it tells resolvers not to try their search domains.
 
-    The text is stored by all replicas, so it must not depend on the machine or the
-    release of Python.
+    All replicas store the result, so it must not depend on the machine or the release
+    of Python.
     """
     if ":" in host:
         return _canonical_ipv6(host)

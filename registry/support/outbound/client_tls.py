@@ -40,8 +40,8 @@ def verifying(ca_file: str | Path = "", *, pem: str = "") -> ssl.SSLContext:
 def system_https(*, is_operator: bool = False) -> ssl.SSLContext:
     """Return the context for https with the system's authorities.
 
-    The context is shared, because the authorities take long to load. Callers must not
-    change it.
+    The context is shared, because the authorities take long to load. Do not change the
+    context.
     """
     settings = os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR")
     return _system_https(is_operator, *settings)

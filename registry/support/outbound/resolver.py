@@ -45,9 +45,9 @@ Remote = tuple[Any, ...]
 class SystemResolver(AbstractResolver):
     """A resolver for one event loop. It also works as aiohttp's resolver.
 
-    Invariant: callers share the running lookup of a name, even after the first caller
-    has given up. So a name whose lookup hangs takes one thread, however often it is
-    requested.
+    Invariant: all requests for a name share its running lookup, even after the first
+    request has timed out or was cancelled. So a name whose lookup hangs takes one
+    thread, however often it is requested.
     """
 
     def __init__(self) -> None:

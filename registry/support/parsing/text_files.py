@@ -129,7 +129,8 @@ def is_json(text: str) -> bool:
 
 def parse_toml(text: str) -> dict[str, object]:
     """Parse TOML. Raises ValueError with the line and the cause."""
-    # Imported lazily: clients read no TOML, and every command starts a client.
+    # Imported lazily, so that commands start faster. Every command starts a client, but
+    # clients read no TOML.
     import tomllib
 
     try:

@@ -1,8 +1,8 @@
 """Runs coroutines as *jobs*, which cost a fraction of what asyncio tasks cost.
 
 All jobs that wait for the same future resume in a single callback. Each job implements
-the task methods that ``asyncio.timeout`` needs, and is set as the current task as
-described under "Extending asyncio" in Python's manual.
+the task methods that ``asyncio.timeout`` needs, and is the current task while it runs
+(see "Extending asyncio" in Python's manual).
 """
 
 import asyncio

@@ -32,7 +32,7 @@ def ending_in_turn(tls_class: Any) -> Callable[..., Any]:
 
     All connections of a killed process end without ``close_notify``. The loop's own TLS
     class would close them all in one iteration. That can block a leader for so long
-    that its followers miss its heartbeats. The caller must set ``in_turn`` on each
+    that its followers miss its Raft heartbeats. The caller must set ``in_turn`` on each
     object of the subclass. That function schedules the closing of the connection.
     """
 

@@ -28,7 +28,7 @@ def install_advice(extras: str) -> str:
 
 
 def _local_source() -> list[str]:
-    """Return pip's arguments for the folder or wheel that this was installed from.
+    """Return pip's arguments for the folder or wheel that this package came from.
 
     The list is empty if that source is remote, or no longer exists.
     """

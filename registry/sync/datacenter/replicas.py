@@ -58,7 +58,7 @@ class Unreadable(Exception):
 
 
 class Replicas:
-    """Fetches `GET /export` from one replica. If it fails, switches to the next."""
+    """Fetches `GET /export` from one replica, and tries the next after a failure."""
 
     def __init__(
         self,

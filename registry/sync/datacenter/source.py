@@ -63,7 +63,7 @@ MAX_LOGGED = 100
 _MARK_CHARS = 6
 # The digest of a copy ends with this if its tag ``leader`` was set by hand.
 _OWN_TAG = "-own"
-# Databases mark the instance that takes writes with these tags.
+# Databases put these tags on the instance that takes writes.
 _PRIMARY_TAGS = ("primary", "master")
 
 Key = tuple[str, str, int]

@@ -105,7 +105,7 @@ class Container(_Answer):
 
     @property
     def is_alive(self) -> bool:
-        """True if it runs or is paused."""
+        """True if the container runs or is paused."""
         return self.state.status in ("running", "paused")
 
 

@@ -88,7 +88,7 @@ class Run:
 
     @property
     def crash(self) -> str:
-        """A description of the crash, or '' if it still runs or stopped cleanly."""
+        """A description of the crash, or '' if the program runs or stopped cleanly."""
         if self.exit_code == "0" or self._is_stopped:
             return ""
         if KILL in self.signals:

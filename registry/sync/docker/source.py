@@ -272,7 +272,7 @@ class DockerSource(Source):
                         self._refresh(engine, group, one)
 
     async def _inspect(self, engine: Engine, container_id: str) -> None:
-        """Inspect one container, in its own task so that a hang delays no other."""
+        """Inspect one container in its own task, so a hang delays no other task."""
         retries = MAX_RETRIES
         while container_id in self._outdated:
             try:

@@ -185,7 +185,7 @@ def place_of(path: str) -> Place:
 
 
 def letters(key: str | int) -> str:
-    """Normalize a key, so that all its spellings compare equal."""
+    """Normalize a field's name, so that all its spellings compare equal."""
     return str(key).strip().lower().replace("_", "").replace("-", "")
 
 
@@ -348,7 +348,7 @@ class _Yaml:
 
 
 def _json_events(text: str) -> Iterator[yaml.Event]:
-    """Stand in for PyYAML's parser, which refuses or misreads some valid JSON."""
+    """Replace PyYAML's parser, which refuses or misreads some valid JSON."""
     yield yaml.DocumentStartEvent()
     line = 0
     for found in _JSON_TOKEN.finditer(text):

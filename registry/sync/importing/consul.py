@@ -153,7 +153,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class ConsulDetails:
-    """All the data of a service that is copied."""
+    """All the data that the import copies from a service."""
 
     # The body for `agent/service/register`, without checks and without the import's
     # marks.
@@ -355,7 +355,7 @@ class Consul(ApiAdapter[ConsulDetails]):
     async def _end_maintenance(
         self, record: ConsulRecord, own: ConsulRecord, *, is_listed: bool
     ) -> str:
-        """End a maintenance inherited from the copy, if it has ended at the source."""
+        """End the copy's leftover maintenance if the one at the source is over."""
         reason = record.details.maintenance
         if reason is None or own.details.maintenance is None or own.key != record.key:
             return ""

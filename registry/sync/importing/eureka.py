@@ -109,7 +109,7 @@ class _Instance(msgspec.Struct, rename="camel"):
 
 @dataclass(frozen=True, slots=True)
 class EurekaDetails:
-    """All the data of an instance that is copied."""
+    """All the data that the import copies from an instance."""
 
     # The instance as a client would register it, without the import's marks.
     instance: Document

@@ -110,7 +110,7 @@ class Tracked[D]:
     # When the copy is renewed next, or a refused copy is tried again.
     due_s: float = 0.0
 
-    # Only MarkedMirror uses the remaining fields.
+    # Only MarkedMirror uses the fields below.
     is_listed: bool = True
     # True if the source has definitely removed the instance. If the instance is merely
     # missing from one of the source's lists, its copy is still renewed.
@@ -212,9 +212,9 @@ class MarkedMirror[D](Mirror[D]):
 
     In the diagram, "there" is the source, and "here" is this registry.
 
-    The instance lists of both registries only select the instances to examine. Before
-    each write, the copy is read again. That way, the import never replaces or ends a
-    registration that the service itself has just made.
+    The import uses the lists from both registries only to select the instances to
+    examine. Before each write, the copy is read again. That way, the import never
+    replaces or ends a registration that the service itself has just made.
 
     An instance that has moved or ended is copied again only if it is missing here and
     registers again at the source. So if a new service has taken a copy's exclusive
@@ -372,7 +372,7 @@ class MarkedMirror[D](Mirror[D]):
                 del self._tracked[key]
 
     def _adopt(self, unlisted: Iterable[Registrant[D]]) -> None:
-        """Track the copies from a former run that the source no longer lists.
+        """Track a former run's copies of instances that the source no longer lists.
 
         They are not removed at once, as the source may just have been restarted. Each
         copy stays until its service moves to this registry, or until its lease ends.
@@ -430,7 +430,7 @@ class MarkedMirror[D](Mirror[D]):
             self._apply(tracked, Trigger.REJECTED, error.detail)
 
     async def _settle(self, tracked: Tracked[D], local: Registrant[D] | None) -> None:
-        """Update one copy, or hand it over to its service if that has moved here.
+        """Update one copy, or hand it over if its service has moved here.
 
         ``local`` is the record with the same key or address in this registry's last
         list.

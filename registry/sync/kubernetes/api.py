@@ -59,7 +59,7 @@ class Status(msgspec.Struct):
 
 
 def path_of(resource: str, namespace: str) -> str:
-    """Return the path of a list. An empty namespace stands for all."""
+    """Return the path of a list. The namespace '' stands for all namespaces."""
     inside = f"/namespaces/{namespace}" if namespace else ""
     return f"{_GROUPS[resource]}{inside}/{resource}"
 

@@ -55,7 +55,8 @@ class Pod(NamedTuple):
     ports: tuple[tuple[str, int, str], ...]
     is_serving: bool
     is_terminating: bool
-    # Why it is not ready; only set in the keys of ``Copies.wanted``.
+    # Why the pod is not ready. It is set only in the pods that ``Copies.wanted`` maps
+    # to their copies.
     problem: str = ""
 
 
@@ -192,8 +193,8 @@ class Lives:
     def _note_successors(self, pods: list[Pod]) -> None:
         for pod in pods:
             lost, _ = self._lingering.get(pod.host, (None, 0))
-            # Drop the lost pod if another pod has its address now, or if it was not
-            # lost but only moved to this slice.
+            # Drop the lost pod if another pod has its address now, or if the lost pod
+            # turns out to have only moved to this slice.
             if lost and (lost.uid != pod.uid or not pod.is_terminating):
                 del self._lingering[pod.host]
             # A StatefulSet's new pod may have the same name and address as the lost

@@ -23,8 +23,9 @@ class Names:
     def __init__(self, sync: str, reserved: Reserved) -> None:
         self._sync = sync
         self._reserved = reserved
-        # Maps each service name to the namespace that owns it. The map has the names
-        # that are in use, and also the names that are not reserved yet.
+        # Maps each service name to the namespace that owns it. The map has every name
+        # that is in use. It also keeps a name that is no longer in use, as long as the
+        # registry has not reserved that name.
         self.owners: dict[str, str] = {}
         # The owners that earlier calls of ``decide`` chose. An owner keeps its name
         # even if the registry has no reservation for that name.

@@ -80,7 +80,7 @@ class KubernetesService(_Fields):
 
     @property
     def title(self) -> str:
-        """Its name in messages."""
+        """The Service's name in messages."""
         return f"Service {self.metadata.namespace}/{self.metadata.name}"
 
 
@@ -127,10 +127,10 @@ class Slice(_Fields):
 
     @property
     def service(self) -> Key:
-        """The Service to which it belongs."""
+        """The Service to which this slice belongs."""
         return self.metadata.namespace, self.metadata.labels.get(SERVICE_NAME, "")
 
     @property
     def is_ours(self) -> bool:
-        """True if a sync has written it."""
+        """True if a sync has written this slice."""
         return self.metadata.labels.get(MANAGED_BY) == MANAGER

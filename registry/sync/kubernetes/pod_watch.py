@@ -25,7 +25,7 @@ class PodWatch:
     ) -> None:
         """``on_labels`` is called with a namespace in which labels have changed.
 
-        An empty namespace stands for all.
+        The empty string stands for all namespaces.
         """
         self.watches = {
             one: Watch(api, path_of("pods", one), LabelledPod, self._on_pod, on_state)

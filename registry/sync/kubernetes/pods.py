@@ -6,8 +6,9 @@ Services and slices arrive through different watches, so either may be ahead. Th
 1. While a Service has a mistake, its last valid settings apply. If this process has
    seen no valid settings, the Service's invalid labels and annotations are ignored, and
    the others apply.
-2. Ready pods keep their existing copies if the name or port is in doubt without the
-   invalid labels and annotations, or if a slice lacks the port.
+2. Ignoring the invalid labels and annotations can leave the name or port in doubt.
+   Ready pods then keep their existing copies. They also keep their copies if a slice
+   lacks the port.
 3. With ``--read-pods`` a third watch delivers the pods' labels. A pod that appears
    before its labels waits for them, at most for LABELS_S. After that its copy is
    partial: it has no version, and replaces an existing copy only if the pod's health

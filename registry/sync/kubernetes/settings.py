@@ -143,7 +143,7 @@ def _settings(
 
 
 def field_of(key: str, text: str) -> object:
-    """Parse the value of one of FIELDS. A ValueError names the rule that it breaks."""
+    """Parse the value of one of FIELDS. A ValueError names the broken rule."""
     if key == "version":
         return _line(text, limits.MAX_LABEL_LENGTH)
     if key == "tags":

@@ -86,8 +86,8 @@ def left_over(
     Kubernetes keeps the Service's slices and Endpoints, but no longer updates them. It
     also mirrors the Endpoints into further slices, and recreates those if they are
     deleted. If only the Endpoints object is left, it is reported only if this sync
-    fills the Service (``is_filled``), since otherwise another program may keep them
-    current.
+    fills the Service (``is_filled``), since otherwise another program may keep that
+    object current.
     """
     if service.spec.selector:
         return []

@@ -41,7 +41,7 @@ class Backlog:
 
     @property
     def dropped(self) -> int:
-        """How many lines were lost because there was no room."""
+        """How many lines were lost for lack of room, or damaged on the disk."""
         return self._dropped + self._spool.dropped
 
     @property
@@ -69,7 +69,7 @@ class Backlog:
         """Sync all lines to disk; return False if some are only in memory."""
         self._synced_s = self._now_s()
         # Test for lines in memory before the fsync. If they move to disk during the
-        # fsync, it may not cover them.
+        # fsync, the fsync may not cover them.
         is_on_disk = not self._kept
         try:
             self._spool.sync()

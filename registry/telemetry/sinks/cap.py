@@ -1,7 +1,7 @@
 """The files of a log service for a CAP project. `registry hana init` prints them.
 
-The tests of the OData sink run this service. Its action ``ingest`` is about ten times
-as fast as single requests.
+The tests of the OData sink run this service. The service's action ``ingest`` is about
+ten times faster than single requests.
 """
 
 WRITER_SCOPE = "$XSAPPNAME.LogWriter"

@@ -10,10 +10,10 @@ says. The response to a batch decides what follows:
 
 If a single entry is refused, the sink itself may be at fault. So the entries after it
 are tried first. (They are sent again later, which does no harm.) The refused entry goes
-to the dead letters only if the sink accepts another entry, and then refuses the first
-one again. If the refusal is a server error (HTTP 500), that must happen several times.
-So no entry is lost just because the table lacks a column, or the database behind the
-server is down.
+to the dead letters only if the sink accepts another entry, and then rejects the refused
+entry again. If the refusal is a server error (HTTP 500), that must happen several
+times. So no entry is lost just because the table lacks a column, or the database behind
+the server is down.
 """
 
 from collections.abc import Callable
@@ -67,7 +67,7 @@ FIRST_ENTRIES = 50
 MAX_ENTRIES = 500
 MAX_BYTES = 256 * 1024
 # The pause after a batch that is not full, so that more lines can accumulate. The fixed
-# cost of one request is as high as the cost of many lines.
+# cost of one request equals the cost of many lines.
 GATHER_S = 0.2
 FIRST_PAUSE_S = 0.1
 MAX_PAUSE_S = 5.0

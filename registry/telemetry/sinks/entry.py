@@ -77,7 +77,7 @@ def _text(fields: dict[str, object], name: str, column: str = "") -> str | None:
 
 
 def cut(text: str, max_units: int) -> str:
-    """Return as much of a text's beginning as fits into ``max_units``."""
+    """Cut off the end of a text until the rest fits into ``max_units``."""
     while (length := units(text)) > max_units:
         text = text[: -max(1, (length - max_units) // 2)]
     return text

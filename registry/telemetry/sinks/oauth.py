@@ -132,7 +132,7 @@ class AccessTokens:
             )
         if status >= 500 or status in (408, 429):
             raise Unavailable(f"{self._server}: {said}")
-        # The remaining statuses do not show that the login is wrong. A router also
+        # Any other status does not prove that the login is wrong. A router also
         # sends such a status while the token server is down.
         raise Unavailable(
             f"{self._server} gives no token; if it is not XSUAA, the service key needs"

@@ -1,6 +1,6 @@
 """The sink that writes by OData V4: to CAP, XSA or a gateway in front of SAP HANA.
 
-    GET  <root>/$metadata   once per connection: columns, key, token
+    GET  <root>/$metadata   once per connection: columns, primary key, CSRF token
     POST <root>/ingest      if the service has this action: all entries in one statement
     POST <root>/$batch      otherwise: one PUT per entry, all or none
 
@@ -114,8 +114,8 @@ class ODataSink:
         self._session: aiohttp.ClientSession | None = None
         self._model: Model | None = None
         self._csrf_token = ""
-        # The batch format and the HTTP method that the service accepted most recently
-        # are tried first.
+        # The batch formats and the HTTP methods to try. Each tuple begins with the one
+        # that the service accepted most recently.
         self._formats: tuple[str, ...] = odata_batch.FORMATS
         self._methods: tuple[str, ...] = METHODS
 
@@ -151,7 +151,7 @@ class ODataSink:
         try:
             return self._runner.run(asyncio.wait_for(work, DEADLINE_S))
         except Unavailable, Rejected:
-            # Have the metadata read again, because the OData service may have other
+            # Drop the cached metadata, because the OData service may have other
             # columns once it works again.
             self._model = None
             raise

@@ -3,7 +3,7 @@
     writer.put -> queue -> thread log-spool: backlog -> thread log-ship: delivery, sink
 
 ``put`` neither waits nor raises. Lines that do not fit into the queue are dropped and
-counted. The second thread owns the sink and its connection. The backlog survives the
+counted. The thread log-ship owns the sink and its connection. The backlog survives the
 process, and the next process sends it.
 """
 

@@ -84,8 +84,8 @@ class Policies(Store):
         self._drop_applied(command.name)
         self._add_applied(command.name, command.route)
         if len(self.applied) > self._max_applied:
-            # At least one service in ``applied`` has no policy, because the number of
-            # policies has the same limit as ``applied``.
+            # ``applied`` now has more services than there can be policies, because both
+            # have the same limit. So at least one of those services has no policy.
             self._drop_applied(next(n for n in self.applied if n not in self.entries))
         return Outcome(Code.OK)
 

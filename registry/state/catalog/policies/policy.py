@@ -238,7 +238,7 @@ def for_callers(policy: Policy) -> Policy | None:
 def for_picks(policy: Policy) -> Policy | None:
     """Like ``for_callers``, but without the breaker, timeout and ``explicit``.
 
-    The events that callers get carry those fields separately from the policy.
+    In the events for callers, those fields are sent separately from the policy.
     """
     return for_callers(
         replace(policy, breaker=DEFAULT.breaker, timeout_ms=0, explicit=())

@@ -28,8 +28,9 @@ def is_in(registration: Registration, subset: Subset) -> bool:
 def labels_for(routes: Iterable[Route]) -> Callable[[Registration], Hashable]:
     """Return a function that maps an instance to the labels that the routes test.
 
-    Instances with equal labels match the same subsets, so callers can cache by labels.
-    A policy may have hundreds of subsets, too many to compare with each instance.
+    Instances with equal labels match the same subsets, so the matches can be cached by
+    labels. A policy may have hundreds of subsets, too many to compare with each
+    instance.
     """
     subsets = [subset for route in routes for subset in subsets_of(route)]
     tags = frozenset(tag for subset in subsets for tag in subset.tags)

@@ -131,8 +131,8 @@ class Unlisting:
         routes) whose instances have changed. Returns the instances to hide or to list
         again.
         """
-        # A dict, unlike a set, keeps the members' order, which makes the later sort
-        # cheap.
+        # A dict, unlike a set, keeps the order of a role's instances, which makes the
+        # later sort cheap.
         keys: dict[InstanceKey | None, None] = {}
         for role in self._changed:
             members, had_choice = self._members[role], role in self._spared

@@ -19,8 +19,8 @@ of the sync renews. When that lease expires, all copies of the sync end.
    has its address or its id. The copy keeps its id and its claims on names, and still
    counts towards the catalog's limits. Its sync can change and end it like any other
    copy. When the last such registration ends, the copy is shown again if its sync can
-   confirm that it is alive (``vouches``), and ends otherwise. ``Deregister`` ends a
-   waiting copy, unless another registration has its id.
+   confirm that the instance is alive (``vouches``), and ends otherwise. ``Deregister``
+   ends a waiting copy, unless another registration has its id.
 """
 
 import zlib
