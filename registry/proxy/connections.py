@@ -220,7 +220,8 @@ class _CallerProtocol(RequestHandler):
             connections.refused.add(own)
             hang_up(own, self.loop)
         else:
-            # Close at once, as the admitted calls need the remaining file descriptors.
+            # Close at once, because the admitted calls need the remaining file
+            # descriptors.
             own.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:

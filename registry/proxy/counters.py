@@ -68,7 +68,10 @@ class ServiceCounters:
         self.by_label = {name: ServiceCalls() for name in (OTHER, *configured)}
 
     def known(self, view: View | None, name: str) -> str:
-        """Return a service's name if it has a metric label or instances, or else ""."""
+        """Return the service's name if it has instances or its own metric label.
+
+        Otherwise return "".
+        """
         if view is not None:
             name = view.name
         return name if name in self.by_label or (view and view.entries) else ""

@@ -1,4 +1,4 @@
-"""The proxy's own errors, which a header distinguishes from a service's responses."""
+"""The proxy's own errors. A header tells them apart from a service's responses."""
 
 from http import HTTPStatus
 
@@ -33,7 +33,7 @@ _MAX_DETAIL_CHARS = 1_000
 
 
 class ProxyError(Exception):
-    """An error to which the proxy itself responds. ``code`` is in ``STATUSES``."""
+    """An error that the proxy itself returns. ``code`` is in ``STATUSES``."""
 
     def __init__(self, code: str, detail: str) -> None:
         self.code, self.detail = code, visible(detail[:_MAX_DETAIL_CHARS])

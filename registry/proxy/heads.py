@@ -1,7 +1,8 @@
 """Writes the start line and headers of relayed requests and responses. No I/O.
 
-They are written from the received bytes. aiohttp's own writer would add headers, and
-drop bytes that are not UTF-8, such as those of a Latin-1 file name.
+This module copies the header bytes that the proxy received. aiohttp's own writer would
+add headers, and would drop bytes that are not UTF-8, such as those of a Latin-1 file
+name.
 """
 
 import re
@@ -39,9 +40,9 @@ _NEEDS_SECURE = re.compile(
 # These headers suggest that another server has forwarded the request. If the request
 # has one of them, the response's cookies keep `Secure`.
 #
-# They are weaker signs than those that ``_may_be_relayed`` checks. Only those stronger
-# signs make the proxy send each rewritten cookie a second time, with its original path.
-# Some clients raise an error when two cookies share a name.
+# These headers are not enough to make the proxy send each rewritten cookie a second
+# time, with its original path. That takes the stronger signs that ``_may_be_relayed``
+# checks, because some clients raise an error when two cookies share a name.
 _FORWARDING_HINTS = ("X-Forwarded-Proto", "X-Forwarded-Host", "X-Real-IP", "Via")
 # The `traceparent` header of W3C Trace Context. Only versions after 00 may have extra
 # fields.
@@ -194,9 +195,9 @@ def _without_secure(
 ) -> Iterator[tuple[bytes, bytes]]:
     """Remove `Secure` from cookies, so that the caller sends them to our http port.
 
-    A cookie that is invalid without `Secure` is sent twice: unchanged, and as a copy
-    without `Secure`. A strict client keeps the original and refuses the copy; any other
-    client replaces the original with the copy.
+    A cookie that is invalid without `Secure` is sent twice: first unchanged, then
+    without `Secure`. A strict client keeps the first cookie and refuses the second. Any
+    other client replaces the first with the second.
     """
     for name, value in headers:
         plain = _SECURE.sub(b"", value) if name.lower() == b"set-cookie" else value

@@ -80,8 +80,8 @@ class InstanceProtocol(RepairedResponseHandler):
     def release(self, connection: Connection) -> None:
         """After a complete response, pool the connection, or close it.
 
-        A connection to a server that closes after each response may become a probe
-        instead; see the module's docstring.
+        If the server closes its connections after each response, this connection may
+        become a probe instead; see the module's docstring.
         """
         self.idle_since_s = now_s = time.monotonic()
         self.responses += 1

@@ -17,7 +17,8 @@ from registry.support.backoff import jittered
 LOOKUP_S = 2.5
 LOAD_AGAIN_S = 1.0
 # The maximum number of watched services that have no instances. The limit is needed
-# because callers can send arbitrary names, and each new view restarts the event stream.
+# because callers can send arbitrary names, and watching another service restarts the
+# event stream.
 MAX_EMPTY_VIEWS = 20
 
 log = structlog.get_logger()

@@ -33,7 +33,7 @@ class ProxyStatus:
     is_stopping: bool = False
 
     def answer(self, path: str) -> web.Response:
-        """Answer a request for one of the two routes. Raises ProxyError."""
+        """Answer a request for the proxy's readiness or metrics. Raises ProxyError."""
         match path.partition("?")[0]:
             case "/-/ready":
                 why = self._why_not_ready()

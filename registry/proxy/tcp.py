@@ -140,7 +140,7 @@ class TcpRelay:
 
     @contextmanager
     def _while_tagged(self, call: Call, tags: Tags) -> Iterator[None]:
-        """Cancel the running task if the instance loses the tags during the block."""
+        """Inside this context, cancel the task if the instance loses ``tags``."""
         task, view = asyncio.current_task(), call.view
         assert task is not None
         tagged = self._tagged.setdefault(view, {})

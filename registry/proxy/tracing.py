@@ -57,7 +57,10 @@ class Tracing:
         return ProxySpan(self, request, path)
 
     def close(self) -> None:
-        """Send the last spans. The SDK alone would wait 30 s for a dead collector."""
+        """Send the last spans, waiting at most ``FLUSH_S``.
+
+        Without this limit, the SDK would wait 30 s for a dead collector.
+        """
         closing = threading.Thread(target=self._provider.shutdown, daemon=True)
         closing.start()
         closing.join(FLUSH_S)

@@ -4,10 +4,10 @@ The content of the files decides which snapshot is the newest. A file's name con
 the time of the backup, but the clock may have been wrong.
 
 1. Within one cluster, the snapshot with the later term and index is newer, as in Raft.
-2. The id of a restored cluster records the cluster that its catalog came from. The
-   restored cluster is newer than that origin. Other clusters may have begun after the
-   origin, but before the restore. The restored cluster counts as newer than those too,
-   because the operator chose not to restore them.
+2. The id of a restored cluster records its origin: the cluster that its catalog came
+   from. The restored cluster is newer than its origin. It also counts as newer than any
+   clusters that began between the origin and the restore, because the operator chose
+   not to restore them.
 3. In all other cases the operator must choose. For example, a cluster that began with
    empty disks has only what was registered since its start. Or two unrelated clusters
    may save into one directory.
@@ -51,7 +51,7 @@ _SAVED = re.compile(r"service-registry-\d{8}T\d{6}Z\.snap")
 _PART = re.compile(r"\.(.+)\.[0-9a-f]{8}\.part")
 _ASIDE = re.compile(r"\.[0-9a-f]{16}(-[0-9a-f]+)?$")
 # File name suffixes for older snapshots that are kept. An older snapshot is kept if it
-# is the last one that has verified content, keys or tokens.
+# has a part that all newer snapshots lack: verified content, keys or tokens.
 SUFFIXES = {VERIFIED: ".verified", "keys": ".with-keys", "tokens": ".with-tokens"}
 # An unfinished file that has not changed for this long was left by a killed process.
 PART_FOR_S = 600.0
@@ -85,7 +85,7 @@ class Saved:
 
     @property
     def at_ms(self) -> int:
-        """When the snapshot was saved, from its metadata or else from its name."""
+        """The save time from the snapshot's metadata, or else from its file name."""
         if self.meta.saved_at_ms:
             return self.meta.saved_at_ms
         with suppress(ValueError):
@@ -120,9 +120,8 @@ class Pruned:
     # The number of the cluster's older snapshots whose file name shows a later time
     # than the name of the file just saved. This happens if a clock was wrong.
     misnamed: int
-    # The name of the cluster's newest snapshot that has a higher index than the file
-    # just saved. Empty if no snapshot has a higher index. If one does, the cluster has
-    # lost writes.
+    # Set if the cluster has lost writes, which shows in snapshots with a higher index
+    # than the file just saved. It is the name of the newest such snapshot, or empty.
     lost: str
     # The name of a former cluster's newest snapshot, or empty. It is set only when a
     # cluster saves its first snapshot and was not restored from any cluster in the
@@ -288,15 +287,14 @@ def remove_unfinished(directory: Path, name: str = "") -> None:
 def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned:
     """Remove old snapshots from the directory of ``just_saved``, but never that file.
 
-    Of the cluster that ``just_saved`` belongs to, the ``keep`` newest snapshots are
-    kept.
+    The cluster that ``just_saved`` belongs to keeps its ``keep`` newest snapshots.
 
     All other clusters share a separate quota, so that a new cluster does not push out
     the former cluster's snapshots. The quota is the larger of ``keep`` and OTHERS, or
     just OTHERS if the disk is nearly full. It is filled with the newest snapshot of
     each cluster, then the second newest of each, and so on. If there are more clusters
-    than the quota allows, the clusters whose newest snapshot is the smallest are
-    removed first. Damaged files are not counted, and are kept.
+    than the quota allows, the size of each cluster's newest snapshot decides: the
+    smallest clusters are removed first. Damaged files are not counted, and are kept.
 
     If the new file's ``summary`` lacks verified content, keys or tokens, the cluster's
     newest file that has the missing part is also kept. Raises ArchiveRefused.
@@ -438,8 +436,8 @@ def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
         if origin is None:
             # Earlier releases of the registry did not record a cluster's origin.
             return others if len(others) > 1 else []
-        # When the operator restored from ``origin``, they saw the clusters that had
-        # later snapshots, and rejected those clusters. So only clusters older than
+        # When the operator restored from ``origin``, they saw every cluster that had
+        # later snapshots, and chose not to restore it. So only clusters older than
         # ``origin`` are still candidates.
         others = [o for o in others if o is not origin and o[0].at_ms < origin[0].at_ms]
         files = origin

@@ -1,8 +1,8 @@
 """Confirms that this replica has applied every acknowledged write.
 
 Any client can trigger a confirmation, even with an invalid token. To prevent abuse, a
-confirmation never writes to the log, and concurrent callers share one round trip to the
-leader (a "round"). There are at most 100 rounds a second.
+confirmation never writes to the log, and concurrent requests share one round trip to
+the leader (a "round"). There are at most 100 rounds a second.
 """
 
 import asyncio
@@ -16,9 +16,9 @@ APART_S, WITHIN_S = 0.01, 1.0
 
 
 class Confirmations:
-    """Lets concurrent callers share one round trip to the leader.
+    """Lets concurrent requests share one round trip to the leader.
 
-    A caller only joins a round trip that has not begun yet.
+    A request only joins a round trip that has not begun yet.
     """
 
     def __init__(self, consensus: Consensus) -> None:

@@ -119,9 +119,9 @@ def restore(path: Path, directory: Path) -> Summary:
 def _begin(state: LoadedState, files: DirectoryFiles, former: Summary) -> Summary:
     """Begin a new cluster with the catalog of a former one.
 
-    The new id records that origin (see ``came_from``), and begins with a checksum of
-    the state, so that `registry doctor` recognizes clusters that were restored from the
-    same state.
+    The new cluster's id records the former cluster as its origin (see ``came_from``).
+    The id begins with a checksum of the state, so that `registry doctor` recognizes
+    clusters that were restored from the same state.
     """
     checksum = 0
     for chunk in state.ledger.snapshot():

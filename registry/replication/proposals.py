@@ -1,8 +1,8 @@
 """Puts commands into the log and returns their outcomes.
 
-This module encodes each command, and sets the schema that it needs. If a caller is
-cancelled, its command is dropped unless it was already proposed; then it may still take
-effect.
+This module encodes each command, and sets the schema that it needs. If the calling task
+is cancelled, its command is dropped. But a command that was already proposed may still
+take effect.
 """
 
 import asyncio
@@ -110,9 +110,10 @@ class Proposals:
     ) -> Applied[dict[int, Code | None]]:
         """Replicate commands in one entry; see ``Consensus.propose_all``.
 
-        The commands must come from ``encode``, and must all need this schema. Returns
-        the codes of the commands that did not take effect, by their position. None
-        stands for a withdrawn command. For ``alone``, see ``propose``.
+        The commands must come from ``encode``, and must all need the schema ``schema``.
+        The result maps the position of each command that did not take effect to its
+        error code, or to None if the command was withdrawn. For ``alone``, see
+        ``propose``.
         """
         if alone and self.before_each():
             await asyncio.sleep(0)

@@ -1,10 +1,9 @@
 """After the upgrade to schema 6, the leader merges the spellings of each address.
 
 From that schema on, the catalog compares addresses by value, so new registrations need
-no merging. Instances that were registered earlier under a non-canonical spelling are
-moved to the canonical address by log commands, in batches
-(`catalog/instances/merging.py`). So are instances that were restored from an older
-snapshot.
+no merging. But an instance may have a non-canonical spelling if it was registered
+earlier, or was restored from an older snapshot. Log commands move such instances to the
+canonical address, in batches (`catalog/instances/merging.py`).
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""A future that is shared by all callers whose writes are proposed together."""
+"""A future that is shared by all tasks whose writes are proposed together."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -6,9 +6,9 @@ from typing import Any
 
 
 class Shared[T](asyncio.Future[T]):
-    """A future that no caller can cancel, since others wait for it.
+    """A future that no waiting task can cancel, since others wait for it too.
 
-    A caller that is cancelled keeps waiting until this future is done.
+    A task that is cancelled keeps waiting until this future is done.
     """
 
     def cancel(self, msg: object = None) -> bool:
@@ -19,7 +19,7 @@ class Shared[T](asyncio.Future[T]):
     ) -> None:
         """Start the task that resolves this future.
 
-        If the task is cancelled, the callers that wait for the future are cancelled.
+        If the task is cancelled, so are the tasks that wait for the future.
         """
 
         def end(task: asyncio.Task[None]) -> None:
@@ -33,4 +33,4 @@ class Shared[T](asyncio.Future[T]):
     def fail(self, error: Exception) -> None:
         """Resolve this future with an error."""
         self.set_exception(error)
-        self.exception()  # Marks the error as retrieved, as all callers may be gone.
+        self.exception()  # Marks the error as retrieved, in case no task waits.

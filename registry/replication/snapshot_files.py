@@ -70,8 +70,8 @@ class Summary:
     def left_out(self) -> dict[str, int]:
         """Maps each part that the backup lacks to the number of its missing entries.
 
-        "tokens" is listed before "keys". The reason is that a backup is always complete
-        if it includes the tokens.
+        "tokens" is listed before "keys", because a backup that includes the tokens
+        always includes the keys too.
         """
         counts = {"tokens": self.tokens_left_out, "keys": self.keys_left_out}
         return {part: count for part, count in counts.items() if count}
@@ -104,7 +104,7 @@ class LoadedState:
         self.ledger = Ledger(self.machine, SCHEMA)
 
     def summary(self, cluster_id: str, saved_at_ms: int = 0) -> Summary:
-        """Return what the catalog holds."""
+        """Summarize the catalog's contents."""
         catalog, store = self.machine.catalog, self.machine.keys.store
         return Summary(
             cluster_id,

@@ -144,8 +144,8 @@ class ReplicatedCatalog(CatalogMachine):
         try:
             for _ in chain(self.make_room(), steps):
                 pass
-        # Do not let an OSError escape: the caller would retry, and meanwhile serve
-        # reads from the discarded state.
+        # Do not let an OSError escape: the calling code would retry, and meanwhile
+        # serve reads from the discarded state.
         except OSError as error:
             raise ValueError(f"the snapshot could not be read: {error}") from error
 

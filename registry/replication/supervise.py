@@ -1,4 +1,4 @@
-"""Keeps a background task running: logs an unexpected exception and starts it again."""
+"""Keeps a background task running: logs any crash, and restarts the task."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -22,9 +22,9 @@ async def supervise(
     """
     own = asyncio.current_task()
     while True:
-        # Run ``duty`` in its own task. If a child fails while a task group is only
-        # waiting for its children, Python 3.11 leaves the group's task marked as
-        # cancelled.
+        # Run ``duty`` in its own task, because of a Python 3.11 behaviour: if a child
+        # task fails while its task group is only waiting for the children, the task
+        # that runs the group stays marked as cancelled.
         running = asyncio.ensure_future(duty())
         try:
             await running

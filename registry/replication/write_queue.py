@@ -1,7 +1,7 @@
 """A FIFO queue that limits how many writes are in flight to the log.
 
-The log takes commands in order, so a heartbeat behind thousands of registrations, or
-behind large values, would wait for all of them.
+The log takes commands in order. Without a limit, a heartbeat could be queued behind
+thousands of registrations, or behind large values, and would wait for all of them.
 """
 
 import asyncio
@@ -22,8 +22,7 @@ class WriteQueue:
 
     Each successful ``enter`` must be followed by a ``leave`` with the same count.
 
-    Invariant: while any callers wait, the first of them needs more places than are
-    free.
+    Invariant: while any tasks wait, the first of them needs more places than are free.
     """
 
     def __init__(
@@ -41,15 +40,15 @@ class WriteQueue:
         self._has_leader = has_leader
         self._free = max_under_way
         self._max_waiting = max_waiting
-        # The waiting callers, each with the number of places that it needs.
+        # The waiting tasks, each with the number of places that it needs.
         self._turns: OrderedDict[asyncio.Future[None], int] = OrderedDict()
         self._waiting = 0
 
     async def enter(self, deadline_s: float, count: int = 1) -> None:
         """Wait for ``count`` places. ``count`` must not exceed ``max_under_way``.
 
-        If the queue is full or the deadline passes, this raises Overloaded, or NoLeader
-        if the cluster has no leader.
+        The wait fails if the queue is full or the deadline passes. The error is
+        NoLeader if the cluster has no leader, and Overloaded otherwise.
         """
         if count <= self._free and not self._turns:
             self._free -= count
@@ -81,7 +80,7 @@ class WriteQueue:
         return NoLeader(f"the cluster has no leader now, and {why}")
 
     def leave(self, count: int = 1) -> None:
-        """Give places back, and admit the next waiting callers."""
+        """Give places back, and admit the next waiting tasks."""
         self._free += count
         while self._turns:
             turn, needed = next(iter(self._turns.items()))

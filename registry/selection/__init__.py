@@ -1,5 +1,5 @@
 """Decides where a call goes and when it is retried.
 
 Both the replicas and the client library use this package. Its modules are pure: they do
-no I/O, and their callers pass in the time and the random numbers.
+no I/O, and the calling code passes in the time and the random numbers.
 """

@@ -2,8 +2,8 @@
 
 All calls with one routing key may go to the same instance, so a comparison with the
 other instances cannot show that the key would fail everywhere. After an ejection, the
-key would move on and get the next instance ejected. For a call without a routing key,
-pass a falsy value as ``key``.
+calls with that routing key would go to another instance, and get it ejected too. For a
+call without a routing key, pass a falsy value as ``key``.
 """
 
 import math
@@ -47,8 +47,8 @@ class ServiceKeys(_Successes):
 
     def __init__(self) -> None:
         super().__init__()
-        # The last routing key that has failed twice in a row, and the instance at which
-        # that first happened.
+        # The most recent routing key to fail twice in a row, and the first instance at
+        # which it did so.
         self._key: Hashable = None
         self._first_at = 0
         self._failed_s, self._has_moved = -math.inf, False

@@ -1,10 +1,10 @@
 """Chooses one instance from a group, and fallbacks in case the call fails.
 
-The caller may have excluded the instance that the balancing policy chooses. Or this
-replica may skip the instance, because it has seen calls to it fail and the cluster has
-not ejected it yet. Then the balancing policy chooses again. With a routing key, each
-further try uses a key derived from the original, so that every replica arrives at the
-same next instance.
+The balancing strategy chooses again if the caller has excluded the chosen instance, or
+if this replica is skipping that instance. A replica skips an instance whose calls it
+has seen fail, while the cluster has not ejected that instance yet. If the call has a
+routing key, each further try derives a new routing key from the original one, so that
+every replica arrives at the same next instance.
 """
 
 from collections.abc import Callable, Iterator
@@ -123,8 +123,8 @@ class Chooser:
             )
 
         if take_skipped:
-            # Bypass the balancer. The earlier call of this method, without
-            # ``take_skipped``, has already advanced the balancer through whole
+            # Bypass the balancer. This method has already run once without
+            # ``take_skipped``, and that run advanced the balancer through whole
             # rotations.
             start = 0 if balancer.needs_key else self._start(pool)
             return _least_loaded(pool, start, load, is_allowed)
@@ -192,7 +192,7 @@ def _least_loaded(
     load: Callable[[str], int],
     is_allowed: Callable[[int], bool],
 ) -> int | None:
-    """Return the index of the allowed candidate with the least load for its weight."""
+    """Return the index of the allowed candidate with the lowest load / weight."""
     best, least = None, 0.0
     count = len(pool.candidates)
     for offset in range(count):

@@ -135,8 +135,8 @@ class Group(Struct, frozen=True, eq=False, gc=False):
     # True if the group includes ejected instances.
     is_panic: bool
     risk: Risk
-    # The instances in the caller's zone, and those in other zones. If either would be
-    # empty, both are left empty.
+    # The instances in the caller's zone, and those in other zones. Both tuples are
+    # empty unless there are instances of both kinds.
     near: tuple[Instance, ...] = ()
     far: tuple[Instance, ...] = ()
     # The fraction of the calls that stays in ``near``.
@@ -209,7 +209,7 @@ class Destination(Struct, eq=False):
         return self.view.preferring(lambda i: not self._mismatch(i, share)).instances
 
     def trial_share(self, instance: Instance, share: int, key: str) -> int | None:
-        """Return the share of the split in which a half-open instance gets this call.
+        """Return the split's share that can send this call to a half-open instance.
 
         Returns None if the call cannot be the instance's trial call. A call without a
         routing key may use any share above 0 %, not only the share that was drawn for
@@ -219,9 +219,9 @@ class Destination(Struct, eq=False):
         return next((one for one in shares if not self._mismatch(instance, one)), None)
 
     def reason(self, instance: Instance, shares: Iterable[int]) -> str:
-        """Return why these shares prefer other instances to this one.
+        """Return why these shares of the split would rather use other instances.
 
-        The result is "" if at least one of the shares does not prefer others.
+        Return "" if at least one of the shares has no such reason.
         """
         if instance.status is not Status.HEALTHY:
             return instance.status.value
@@ -329,9 +329,9 @@ def _of_rank(members: list[Instance], rank: Rank, panic_pct: int) -> list[Instan
     if rank is Rank.CUT_OFF:
         return [] if left else ejected
     is_few = 0 < 100 * len(left) <= (len(left) + len(ejected)) * panic_pct
-    # Ejected instances are used again (panic mode) if too few instances are left. That
-    # does not apply with stand-ins from another datacenter, which are there to replace
-    # the ejected instances.
+    # If too few instances are left, the ejected instances are used again (panic mode).
+    # There is no panic mode if the remaining instances are stand-ins from another
+    # datacenter, because their purpose is to replace the ejected instances.
     return left + ejected if is_few and not left[0].registration.datacenter else left
 
 
@@ -361,9 +361,9 @@ class Callee:
             else RouteTable(name, policy.routes)
         )
         self.kept: dict[Hashable, Destination] = {}
-        # A cache for ``origin_for``. The key is the name of a failover service. The
-        # value holds that service's remote addresses, the vacated addresses, and what
-        # ``origin_for`` returned for those two sets.
+        # A cache for ``origin_for``. It maps the name of a failover service to three
+        # values: that service's remote addresses, the vacated addresses, and the
+        # ``_Origin`` computed from those two sets.
         self._origins: dict[str, tuple[Addresses, Addresses, _Origin]] = {}
 
     @cached_property
@@ -378,7 +378,10 @@ class Callee:
         return frozenset([(r.host, r.port) for r in every if r.datacenter])
 
     def origin_for(self, other: Callee, vacated: Addresses) -> _Origin:
-        """Return which remote instances a failover to ``other`` must leave out."""
+        """Return the ``_Origin`` of calls that fail over to ``other``.
+
+        It says which remote instances those calls must leave out.
+        """
         if not (theirs := other._remote_addresses):
             return _DIRECT
         kept = self._origins.get(other.name)
@@ -403,8 +406,9 @@ class Callee:
         """Return the split of the route that a call takes.
 
         Calls for an elected leader bypass the routes: there is only one leader, so a
-        route could only hide it. Routes do apply if a service sets the tag ``leader``
-        itself, because it may then have one leader per route.
+        route could only hide it. But if the service has no election and sets the tag
+        ``leader`` itself, the routes apply, because such a service may have one leader
+        per route.
         """
         tags, attributes = call.filters.tags, call.attributes
         if tags and asks_for_leader(tags) and self._has_elected:
@@ -469,7 +473,7 @@ def destinations_after(
     find: Callable[[str], Callee | None],
     vacated: Addresses,
 ) -> Iterator[Destination]:
-    """Yield the ``destinations`` after the first, which the caller has tried."""
+    """Like ``destinations``, but skip ``first``, which has been tried already."""
     ours, is_local = first.split, stays_local(first)
     visited = [(service, ours, _DIRECT)]
     for name in service.policy.failover:
@@ -494,5 +498,5 @@ def stays_local(first: Destination) -> bool:
 
 
 def taker(found: Iterable[Destination]) -> Destination | None:
-    """Return the destination that gets the calls; None if none has an instance."""
+    """Return the first non-empty destination, which gets the calls, or None."""
     return next((one for one in found if not one.is_empty), None)

@@ -21,10 +21,11 @@ SUCCESSES = 16
 # A given-up call counts as hung if it waited TIMES_MEDIAN times as long as the median
 # successful call, or TIMES_SLOWEST times as long as the slowest successful call.
 TIMES_MEDIAN, TIMES_SLOWEST = 10, 2
-# This factor applies if calls to other instances succeed, but none to this instance. A
-# call then already counts as hung once it has waited TIMES_TIGHT times as long as the
-# slowest successful call. An overload of the whole service cannot explain such a wait:
-# in an overload, the successful calls would take nearly as long as the timeout too.
+# This lower factor applies if calls to one instance have stopped succeeding, while
+# calls to the others still succeed. A call to that instance then counts as hung once it
+# has waited TIMES_TIGHT times as long as the slowest successful call. An overload of
+# the whole service cannot explain such a wait: in an overload, the successful calls
+# would take nearly as long as the timeout too.
 TIMES_TIGHT = 1.25
 # If no recent successful call went to another instance, a call must wait at least this
 # long to count as hung.
@@ -32,8 +33,8 @@ ALONE_S = 1.0
 # The service counts as having stopped once this many calls in a row were given up, over
 # at least this time.
 IN_A_ROW, WITHOUT_SUCCESS_S = 3, 10.0
-# A call that waits about this long may be a long poll. Some callers always give up such
-# polls.
+# A call that waits about this long may be a long poll. Some callers always cancel their
+# long polls.
 LONG_POLL_S = 20.0
 # No call is overdue sooner than MIN_OVERDUE_S. While an overdue call is still waiting,
 # its caller reports it again every WAITING_EACH_S.
@@ -102,8 +103,8 @@ class HungCalls:
     ) -> bool:
         """Record a call that the caller gave up. Return True if it has hung.
 
-        ``others_respond`` means that only other instances had successes while the call
-        waited.
+        ``others_respond`` means that while the call waited, calls to other instances
+        succeeded, but none to this call's instance.
         """
         if not self._given_up:
             self._given_up_s = now_s

@@ -8,11 +8,11 @@ one of two tests clears it:
 1. **Sources.** One reporter's consecutive failures do not count while most successes
    come from other reporters. If the instance really is sick, the calls of those other
    reporters will soon fail, too.
-2. **Peers.** If the peers' share of bad calls is 10 % or more, the suspect is cleared
-   unless its share is twice as high, and unlikely to be chance. So no instance is
-   ejected because of a broken caller, path or dependency. But if one peer works while
-   most fail, the fault does not affect all instances, and this test does not clear the
-   suspect.
+2. **Peers.** If the peers' share of bad calls is 10 % or more, the suspect is normally
+   cleared. It is sick only if its own share is twice as high, and the difference is
+   unlikely to be chance. So no instance is ejected because of a broken caller, path or
+   dependency. But if one peer works while most fail, the fault does not affect all
+   instances, and this test does not clear the suspect.
 
 An instance that is its service's elected leader has no peers, and is sick only if most
 of its calls fail. If it is ejected and the next elected leader's calls also fail, that
@@ -81,7 +81,7 @@ Peers = Callable[[], Sequence[Peer]]
 
 
 class Lead(Enum):
-    """Whether failures are the fault of a service's elected leader, or inherited."""
+    """Whether an elected leader causes its failures, or has inherited them."""
 
     OWN = "own"
     # The service's previous leader was ejected just before, and the calls still fail.
@@ -212,9 +212,9 @@ def _suspicions(
 def _without_idle(peers: Sequence[Peer], window: SlidingWindow) -> Sequence[Peer]:
     """Return the peers, with the failures of idle peers cleared.
 
-    The *suspect* is the instance that is being judged. A peer is idle if it has had no
-    call during a long streak of failures of the suspect. The old failures of an idle
-    peer no longer excuse the suspect.
+    The *suspect* is the instance that is being judged. A peer is idle if the suspect
+    has had a long streak of failures, and the peer got no call during that streak. The
+    old failures of an idle peer no longer excuse the suspect.
     """
     is_long = window.consecutive >= LONG_ROW
     since_s = min(window.row_began_s, window.last_s - REPORTED_S) if is_long else -inf
@@ -222,9 +222,9 @@ def _without_idle(peers: Sequence[Peer], window: SlidingWindow) -> Sequence[Peer
 
 
 def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
-    """True if the suspect does clearly worse than its peers.
+    """True if the suspected instance does clearly worse than its peers.
 
-    ``failed`` is the share of failures in the suspect's whole window.
+    ``failed`` is the share of failures in that instance's whole window.
     """
     if one.kind is _Threshold.CONNECT_ERRORS:
         return not _are_unreachable(peers)

@@ -3,10 +3,10 @@
     ServicePools -> PickPool, one for each group of a destination
                         |-- near: the caller's zone, far: the other zones
 
-A pool is valid while its service's log index stays the same. A change of a status, a
-breaker or the policy changes that index, but a lease renewal does not. The balancers
-that pick from the pools live longer. They track instances by address, so their state
-survives a change of pool.
+A pool is valid while its service's log index stays the same. That index advances when a
+status, a breaker or the policy changes, but not when a lease is renewed. The balancers
+outlive the pools that they pick from. The balancers track instances by address, so
+their state survives a change of pool.
 
 After each change, the pools must be rebuilt from all instances. During a rollout of a
 large service that would take too much time, so a replica keeps using its old pools
@@ -39,9 +39,9 @@ MAX_BALANCERS, LEAST_BALANCERS = 256, 8
 MAX_REMEMBERED = 64_000
 # Up to this many instances, a service's pools are rebuilt after each change.
 SMALL = 200
-# A service with more than SMALL instances keeps using its stale pools for a while:
-# REST_S for each of its instances. Rebuilding costs 2 to 15 us per instance, and a
-# rollout of 10,000 instances must leave time for other work.
+# A service with more than SMALL instances keeps using its stale pools for a while: for
+# REST_S times its number of instances. The reason is that rebuilding costs 2 to 15 us
+# per instance, and a rollout of 10,000 instances must leave time for other work.
 REST_S = 50e-6
 # How often the weights of instances in slow start are raised.
 WEIGHED_EACH_S = 1.0
@@ -132,9 +132,9 @@ class PickPool:
 
 
 def warmth(since_s: float, now_s: float, window_s: float, least: float) -> float:
-    """Return the share of its weight that a starting instance has, in (0, 1].
+    """Return the slow-start factor for an instance's weight, in (0, 1].
 
-    It grows linearly from ``least``, as Envoy's slow start does with aggression 1.
+    The factor grows linearly from ``least``, like Envoy's slow start with aggression 1.
     """
     if now_s - since_s >= window_s:
         return 1.0
@@ -320,7 +320,7 @@ class ServicePools:
         return min(MAX_BALANCERS, max(LEAST_BALANCERS, fitting))
 
     def _drop_balancers(self) -> None:
-        # Drop all balancers at once, as any of them may still be cached in a pool.
+        # Drop all balancers, including the references that the pools have cached.
         self._balancers.clear()
         for pool in self._pools.values():
             for side in filter(None, (pool, pool.near, pool.far)):

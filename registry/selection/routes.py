@@ -21,8 +21,8 @@ from registry.support.names.leader_tag import LEADER
 _POINTS = 100_000
 _unpack = Struct(">Q").unpack
 
-# The number of an extra share of a release's split. This share holds the remote
-# instances whose version is not named in the split.
+# The number that identifies an extra share in a release's split. This share holds the
+# remote instances whose version is not named in the split.
 UNNAMED = -1
 
 
@@ -49,7 +49,7 @@ class Split:
         self.subsets = subsets_of(route)
         self.pcts = [share.pct for share in route.split] or [100.0]
         self.in_use = [share for share, pct in enumerate(self.pcts) if pct] or [0]
-        # The last share that gets any calls also gets what rounding leaves over.
+        # Any rounding remainder goes to the last share that is above 0 %.
         self._borders = list(accumulate(self.pcts[: self.in_use[-1]]))
         self._point_of = points_of(service, b"split")
         *named, last = self.subsets
@@ -166,5 +166,5 @@ def points_of(service: str, purpose: bytes) -> Callable[[str], float]:
     return point_of
 
 
-# For calls that take no route, and so may go to any instance.
+# The split for calls that take no route, and so may go to any instance.
 UNROUTED = Split("", -1, Route())

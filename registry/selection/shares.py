@@ -8,8 +8,8 @@ from collections import defaultdict
 from registry.model import Registration
 from registry.selection.destinations import Destination
 
-# The strategies that ignore weights. Least connections uses weights only while every
-# instance has a call in flight.
+# The strategies that are treated as ignoring weights. Least connections is among them
+# because it uses weights only while every instance has a call in flight.
 _IN_TURN = ("round_robin", "least_connections")
 
 

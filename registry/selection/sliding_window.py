@@ -1,11 +1,12 @@
 """A sliding window over the reported calls of one instance.
 
 A time window covers the last ``size`` milliseconds, a count window the last ``size``
-calls. Both keep a few buckets of whole numbers, which are added to the sums and later
-subtracted, so the sums stay exact and the cost does not depend on the number of calls.
-When a time window advances, its oldest bucket is dropped as a whole, so the window can
-be shorter than ``size`` by up to one bucket. A count window drops a share of its oldest
-bucket, as the order of the calls in a bucket is not known.
+calls. Both kinds keep their counts in a few buckets, plus running sums over all
+buckets. The counts are whole numbers, so the sums stay exact when a bucket is
+subtracted. The cost does not depend on the number of calls. When a time window
+advances, its oldest bucket is dropped as a whole, so the window can be shorter than
+``size`` by up to one bucket. A count window drops a share of its oldest bucket, as the
+order of the calls in a bucket is not known.
 
 ``fair_total`` keeps one broken client from opening a breaker alone: if one client has
 reported more than half of the calls, its calls weigh no more than those of all other
@@ -29,8 +30,8 @@ OTHERS = "others"
 # all other reporters' calls. With 1.0, a reporter whose calls all fail would reach a
 # failure rate of 50 % by itself.
 FAIR_SHARE = 0.99
-# The decay factor of the moving averages: each new call keeps this share of the old
-# value.
+# The decay factor of the moving averages: each new call multiplies the old average by
+# this factor.
 _KEPT = 0.75
 # A success that happened before a streak of failures may be reported late: up to this
 # long after the streak began.
@@ -67,7 +68,7 @@ class _Bucket:
 
 
 class SlidingWindow:
-    """The calls of one instance; ``now_s`` is from any monotonic clock.
+    """The recent calls to one instance. ``now_s`` may use any monotonic clock.
 
     Invariant: ``_sums`` equals the sum of the buckets, and omits reporters that have no
     calls.
@@ -103,8 +104,8 @@ class SlidingWindow:
         self.row_source: str | None = None
         # Moving averages of the share of failed calls, and of failed or slow calls.
         self.failed_lately = self.bad_lately = 0.0
-        # The time of the first report since the window was empty, and of the last
-        # report.
+        # The time of the first report after the window was last empty, and the time of
+        # the latest report.
         self.first_s = self.last_s = -math.inf
 
     def add_success(self, reporter: str, now_s: float) -> None:
@@ -221,8 +222,8 @@ class SlidingWindow:
 
     def _count_in_a_row(self, counts: Counts) -> None:
         failures = counts.errors + counts.connect_errors
-        # If the failures at the end of this batch (``trailing``) are fewer than all its
-        # failures, another client's call has succeeded in between.
+        # ``trailing`` counts the failures at the end of this batch. If the batch has
+        # more failures than that, another client's call has succeeded between them.
         if counts.ok or counts.trailing < failures:
             self.consecutive = counts.trailing
         else:

@@ -71,7 +71,7 @@ class _CachedResource:
 class ResourceCache:
     """Builds and caches xDS resources. It is idle until the first request.
 
-    Callers must check that this replica may serve reads (invariant I10 in
+    The calling code must check that this replica may serve reads (invariant I10 in
     docs/internals/architecture.md), and that the client has permission.
     """
 
@@ -367,9 +367,9 @@ class ResourceCache:
             service, ["*"], policy, self._defaults.strategy, client, listing
         )
         resource = Resource.of(service, routes.route_configuration(service, [host]))
-        # List the clusters that a wildcard must keep for these routes. A local
-        # service's own cluster is not among them, because it should disappear when the
-        # service does.
+        # List the clusters that these routes need, so that a wildcard subscription
+        # keeps them. A local service's own cluster is not listed, because that cluster
+        # should disappear together with the service.
         needed = [c for c in routes.clusters_in([host]) if is_subset(c) or is_remote(c)]
         return replace(resource, clusters=frozenset(needed))
 

@@ -36,7 +36,7 @@ OPT_IN_KEY = "registry_envoy_config"
 SERVICES_KEY = "registry_services"
 # A key in ``node.metadata``: for this Envoy, the header ``SPLIT_HEADER`` chooses the
 # share of a traffic split. Such an Envoy sets that header itself, and does not accept
-# it from clients.
+# it from its own clients.
 STICKY_SPLITS_KEY = "registry_sticky_splits"
 # A key in ``node.metadata``. If it is set, a call that arrives by HTTP/2 may be
 # forwarded by HTTP/2 to a port that serves gRPC. This is off by default because it
@@ -46,7 +46,7 @@ PASSES_HTTP2_KEY = "registry_passes_http2"
 # The name of Envoy's runtime layer that ``grpc.ejection_lease`` controls.
 EJECTION_LAYER = "registry/ejections"
 VERSION_CHARS = 16
-# The end of a document whose last field is a list.
+# The closing bytes of a JSON document whose last field is a list.
 END = b"]}"
 
 
@@ -165,7 +165,7 @@ def version_of(pieces: Iterable[bytes]) -> str:
 
 
 def duration(ms: int) -> str:
-    """Return a time as protobuf's JSON writes it."""
+    """Format a duration in protobuf's JSON notation."""
     return f"{ms // 1000}.{ms % 1000:03}s"
 
 

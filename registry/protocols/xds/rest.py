@@ -159,8 +159,8 @@ class RestDiscovery:
     ) -> None:
         # An Envoy that subscribes to all clusters asks for the endpoints of each
         # cluster, possibly at other replicas. Such requests do not show which services
-        # the Envoy really calls. They can be recognized by their timeout, because we
-        # set that timeout ourselves in the clusters that we send to the Envoy.
+        # the Envoy really calls. We recognize these requests by their timeout, which we
+        # set ourselves in the clusters that we send to the Envoy.
         has_our_cluster = (
             kind is ResourceType.ENDPOINTS
             and asked.is_envoy

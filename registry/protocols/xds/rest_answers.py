@@ -236,7 +236,7 @@ class Answers:
 
 
 def wake(waiter: asyncio.Future[None]) -> None:
-    """End a wait, unless it has ended."""
+    """Wake a waiting request, unless it is awake already."""
     if not waiter.done():
         waiter.set_result(None)
 

@@ -59,8 +59,8 @@ _MAX_DRAWS = 1_000
 # Envoy gets one more attempt than our library. Envoy chooses the priority (zone) before
 # the instance, so it may try a zone's only instance twice.
 _ATTEMPTS = MAX_ATTEMPTS + 1
-# With consistent hashing, Envoy never moves a retry to another priority level. So one
-# call needs enough attempts that its failures get a dead instance ejected.
+# With consistent hashing, Envoy never moves a retry to another priority level. So a
+# single call must be allowed enough failed attempts to get a dead instance ejected.
 _HASHED_ATTEMPTS = MAX_ATTEMPTS + DEFAULT.breaker.consecutive_connect_errors
 _CONDITIONS = {
     "connect_error": "connect-failure",
@@ -240,7 +240,8 @@ def _envoy_retries(
     full = _envoy_retry(attempts, errors, search)
     safe = _envoy_retry(attempts, [e for e in errors if e in NOT_BEGUN], search)
     for one in (full, safe) if policy.timeout_ms else ():
-        # This timeout runs from the end of the request to the response headers.
+        # This timeout starts when the request has ended, and stops when the response
+        # headers arrive.
         limit = {"per_try_timeout": duration(policy.timeout_ms)}
         one["retry_policy"] = one.get("retry_policy", {}) | limit
     if not retry.idempotent_only or full == safe:

@@ -197,8 +197,8 @@ class CircuitBreaker:
     def hear(self, reporter: str, epoch: int, counts: Counts, now_s: float) -> bool:
         """Count reported calls. Return False if the breaker ignores them.
 
-        ``epoch`` identifies the breaker's last transition at the time of the pick.
-        Calls that were picked before the current transition are ignored.
+        ``epoch`` identifies the breaker's last transition at the time of the pick. The
+        calls are ignored if the breaker has had another transition since.
         """
         if epoch != self.epoch:
             return False
@@ -224,8 +224,8 @@ class CircuitBreaker:
         """True for successes that probably happened before the streak of failures.
 
         Other replicas send their earlier successes only when they learn of the
-        failures. These late reports must not end a streak that is long enough to open
-        the breaker and includes failures of at least two callers.
+        failures. These late reports must not end the streak if it is long enough to
+        open the breaker, and if at least two callers have failed in it.
         """
         window, settings = self._window, self._settings
         if fails(counts) or window.row_source or now_s > window.first_s + SUCCESSES_S:
@@ -326,7 +326,7 @@ class CircuitBreaker:
 
     @property
     def _is_forbidden(self) -> bool:
-        """Whether the policy's mode does not allow the present state."""
+        """Whether the breaker's present state is forbidden in the policy's mode."""
         return self.state in FORBIDDEN[self._mode]
 
     @property

@@ -81,7 +81,7 @@ class BreakerWanted:
     service: str = ""
     # List only the breakers in this state; if None, those that are not closed.
     state: BreakerState | None = None
-    # If True, also list the closed breakers that were open before.
+    # If True, also list the closed breakers that have been open in the past.
     every: bool = False
     after: Key | None = None
     limit: int = 1_000

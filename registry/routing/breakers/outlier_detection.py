@@ -218,9 +218,9 @@ class JudgedInstances:
     """Instances with reported calls, or with a breaker that is not closed.
 
     Invariant: ``_closed`` holds at most ``max_closed`` instances with a closed breaker,
-    least recently reported first. The other instances are never dropped for lack of
-    room, as their breakers would then stay open forever. The catalog's size bounds
-    their number.
+    least recently reported first. An instance whose breaker is not closed is never
+    dropped for lack of room, because its breaker would then stay open forever. The
+    catalog's size bounds the number of such instances.
     """
 
     def __init__(self, max_closed: int = MAX_CLOSED) -> None:
@@ -331,7 +331,8 @@ class _Leadership:
     async def _read_updates(self) -> None:
         # A report counts only if it has the breaker's current epoch, which identifies
         # the latest transition. So apply the catalog's changes before reading reports.
-        # Apply them again after each command, as other tasks may have run meanwhile.
+        # Apply new changes again after each command, because other tasks may have run
+        # meanwhile.
         await self._follow_changed()
         while self._heard:
             async for item in self._lane.paced(self._heard.popleft().items):

@@ -14,8 +14,8 @@ and asks whether these callers do better, or would do better, at a peer:
 
 If a zone has only one caller and its calls fail, nothing shows whether the caller or
 the zone is broken. Rule 3 then ejects the zone's instances, which moves the calls to
-another zone. If the calls fail there too, rule 1 excuses the failed trial calls, and
-keeps the first zone listed for ``REMEMBERED_S``.
+another zone. If the calls fail there too, rule 1 excuses the failed trial calls to the
+ejected instances, and keeps those instances listed for ``REMEMBERED_S``.
 """
 
 from collections.abc import Callable, Iterator
@@ -81,11 +81,11 @@ class PeerFinder:
             MAX_SAMPLES, unit_bytes=0
         )
         self._found: dict[str, dict[Key, _Found]] = {}
-        # The latest calls of each caller to each instance. The key is the instance, its
-        # registration's generation, its breaker's epoch and the caller. After a new
-        # registration or a breaker transition, replicas stop sending successes. Earlier
-        # failures must then no longer count, which is why the key includes the
-        # generation and the epoch.
+        # The latest calls of each caller to each instance. The cache key consists of
+        # the instance, its registration's generation, its breaker's epoch and the
+        # caller. It includes the generation and the epoch because replicas stop sending
+        # successes after a new registration or a breaker transition. Earlier failures
+        # must then no longer count.
         self._latest: Cache[tuple[Key, int, int, str], SlidingWindow] = Cache(
             MAX_PAIRS, unit_bytes=0
         )
@@ -103,8 +103,8 @@ class PeerFinder:
         if latest and now_s < latest.last_s + REPORTED_S:
             latest.add("", heard.counts, now_s)
         elif latest or fails(heard.counts):
-            # Start a new window after a pause. Some callers report no successes, so
-            # their rare failures would otherwise add up to a streak.
+            # After a pause in the reports, start a new window. Some callers report no
+            # successes, so their rare failures would otherwise add up to a streak.
             self._latest.put(pair, latest := SlidingWindow(_SMALL), 1)
             latest.add("", heard.counts, now_s)
 
@@ -123,8 +123,8 @@ class PeerFinder:
         found, callers = self._found[key[0]], window.reporters_with(SOUND_SHARE)
         own = _weight(suspect.registration, ordinary_split(policy.routes)) or 1
         # For each instance, estimate its load relative to the suspected instance's
-        # load. If only one caller has failed calls, assume that this caller calls only
-        # instances in its own zone.
+        # load. If the failed calls all come from one caller, assume that this caller
+        # calls only instances in its own zone.
         loads = {
             other: min(1.0, weight / own)
             for other, (one, weight, _) in found.items()
@@ -139,8 +139,9 @@ class PeerFinder:
             load = loads.get(other, float(is_spare))
             if other == key or one.is_ejected or not (peer or load):
                 continue
-            # Use a peer without reports only if it is not new. A start time far in the
-            # future comes from a clock that is ahead, and does not count as new.
+            # A peer without reports is compared only if it is not new. A start time far
+            # in the future comes from a clock that is ahead, so it does not make the
+            # peer new.
             if peer or not new_ms < one.since_ms < new_ms + 2_000 * NEW_S:
                 in_all = (peer or Peer())._replace(load=load)
                 peers.append(self._as_seen_by(callers, one, in_all, now_s))
@@ -207,9 +208,9 @@ def _weight(one: Registration, split: Split) -> float:
 def _can_get_calls(one: Registration, policy: Policy) -> bool:
     """True if the policy can route calls to an instance.
 
-    If the policy has a failover, this is true even of an instance that no route uses.
-    In the comparison of peers, such an instance represents the failover services, which
-    would take over the calls after an ejection.
+    If the policy has a failover, the result is True even for an instance that no route
+    uses. In the comparison of peers, such an instance represents the failover services,
+    which would take over the calls after an ejection.
     """
     if policy.failover or not policy.routes or policy.routes[-1].match:
         return True

@@ -27,13 +27,13 @@ class Event(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class BreakerTransition:
-    """A row of the table."""
+    """One row of the table ``TRANSITIONS``."""
 
     # The state before the transition; None matches any state.
     before: BreakerState | None
     event: Event
     after: BreakerState
-    # When it happens, in the words of the manual.
+    # When the transition happens, in the words of the manual.
     meaning: str
 
 

@@ -31,7 +31,7 @@ MAX_SAID_CHARS = MAX_TAGGED_CHARS = 255
 # The maximum number of lookups in the buffer. Further lookups are dropped until the
 # reporter empties the buffer.
 MAX_PENDING = 100_000
-# The most clients in all the sets that ``remember`` fills, taken together.
+# The limit on the total number of clients in the sets that ``remember`` fills.
 MAX_REMEMBERED = 100_000
 
 # One lookup: the service or ``callers.EVERYTHING``, the way of lookup, the name that
@@ -83,9 +83,10 @@ class Lookups:
         self.note((service, FOUND + way, said, token), address)
 
     def remember[T](self, noted: set[T], client: T) -> None:
-        """Add a client to a response cache's set of already recorded clients.
+        """Add a client to ``noted``, the clients whose lookup is already recorded.
 
-        ``take`` empties the set at the end of the reporter's round.
+        ``noted`` belongs to a response cache. ``take`` empties it at the end of the
+        reporter's round.
         """
         if self._room:
             self._room -= 1

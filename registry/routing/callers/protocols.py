@@ -1,11 +1,11 @@
 """Records which callers use a protocol that cannot follow policies (schema 12).
 
 The catalog stores a list of the *ways* in which each caller looks up a service, and
-never removes a way from that list. But a caller may switch to our own library, so its
-protocol must be able to expire. The protocol is therefore stored in the list as a
-*stamp*, which includes the time period of its last use, as in ``consul@1965695``. A
-stamp of a later period replaces the earlier stamp. Responses leave these stamps out of
-``ways``.
+never removes a way from that list. But a caller may switch to our own library, so the
+record of its protocol must be able to expire. The protocol is therefore stored in the
+list as a *stamp*, which includes the time period of its last use, as in
+``consul@1965695``. A stamp of a later period replaces the earlier stamp. The API does
+not show the stamps in ``ways``.
 """
 
 from collections.abc import Iterable, Iterator

@@ -14,8 +14,8 @@ has written. So a lost command or a restart needs no special case.
 Wall clocks may be wrong, so only log indexes and monotonic time decide whether a lookup
 counts as a miss.
 
-Loops over all lookups or callers pause between their steps (``spreading``). Commands
-are small, as each replica applies a command without a pause.
+A loop over all lookups or callers sleeps between its steps (``spreading``). Commands
+are kept small, because a replica cannot pause while it applies a command.
 
 All steady callers together add about 2 KB a minute to the Raft log. An infrequent
 caller adds up to 75 bytes for each lookup.
@@ -69,8 +69,8 @@ WATCHES_EACH_S = 5.0
 # An open watch of an empty service counts as a miss only after this time. Tools that
 # watch all services need some time to end the watch of a finished job.
 WATCH_GRACE_S = 10.0
-# Lookups that find no instance of a service count as a single lookup if they all happen
-# within this time.
+# Several lookups that find no instance of a service count as one lookup if they all
+# happen within this time.
 LOOKS_APART_S = 5.0
 # A replica confirms that its continuously active callers are still active by writing
 # one timestamp, its *pulse*. The pulse can lag by two reporting rounds. If the pulse is
@@ -126,12 +126,12 @@ class CallerReporter:
         self._due: dict[DependencyKey, None] = {}
         # Maps a service to the log index at its last lookup that found no instance.
         self._missed: dict[ServiceName, int] = {}
-        # Like ``_missed``, but for the kind of lookup that must find no instance
-        # repeatedly before the service counts as down.
+        # Like ``_missed``, but for lookups that do not count as a miss at once. The
+        # service counts as down only after several of them.
         self._looked: dict[ServiceName, int] = {}
-        # ``_reports`` has the time and the log index of each call of ``report`` in the
-        # last LOOKS_APART_S. ``_settled_index`` is the log index of the last call
-        # before those.
+        # ``_reports`` has the time and the log index of each run of ``report`` in the
+        # last LOOKS_APART_S. ``_settled_index`` is the log index of the newest run that
+        # is older than that.
         self._reports: deque[tuple[float, int]] = deque()
         self._settled_index = 0
         self._idle: list[DependencyKey] = []
@@ -141,8 +141,8 @@ class CallerReporter:
         # Maps each watched service that has no listed instance to the time when the
         # reporter first found it empty.
         self._watched_s: dict[str, float] = {}
-        # The log index at each of the latest scans of the open watches. The oldest of
-        # these scans was WATCH_GRACE_S ago.
+        # The log index at the time of each recent scan of the open watches. The oldest
+        # of these scans ran WATCH_GRACE_S ago.
         looks = 1 + int(WATCH_GRACE_S / WATCHES_EACH_S)
         self._watch_indexes = deque([0] * looks, maxlen=looks)
         # A lookup that finds no instance renews its service's outage only if the outage
@@ -342,9 +342,9 @@ class CallerReporter:
     async def _write_due(self, commands: int, *, has_pulse: bool) -> None:
         """Write the callers that are due, in at most ``commands`` commands.
 
-        The pulse goes into the last command, because its time is that of the least
-        recent steady caller. Until a caller that has stopped is written, it is still
-        marked as steady, and would keep the pulse's time old.
+        The pulse is the time at which the least recent steady caller was seen. A caller
+        that has stopped is still marked as steady until it is written, and would hold
+        the pulse back. So the pulse goes into the last command.
         """
         for left in reversed(range(commands)):
             written, dropped = await self._take_due()

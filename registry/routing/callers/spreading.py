@@ -14,10 +14,11 @@ from registry.limits.budgets.pacer import Lane
 # A step handles STEP items, which takes about a millisecond. REST_S is the sleep after
 # each step.
 STEP, REST_S = 200, 0.01
-# A command counts as this many steps of work, as all replicas must write and apply it.
+# A command counts as this many steps of work, because all replicas must write and apply
+# it.
 COMMAND_STEPS = 10
-# The sleep after a step takes at most this share of the job's remaining time for
-# sleeping (``allowance_s``).
+# Each sleep uses up at most this share of what is left of the job's sleep allowance
+# (``allowance_s``).
 MAX_SHARE = 0.02
 
 Sleep = Callable[[float], Awaitable[object]]

@@ -1,9 +1,9 @@
 """A task of the leader that keeps the traffic splits of releases up to date.
 
 A version that appears during a release gets its share of the calls. A split is removed
-once all instances are on the same side of it. The leader never changes a split that was
-written by hand. Only instances in this datacenter count, and the split stays while a
-service is failed over.
+once it no longer divides the instances, because they are all on the same side. The
+leader never changes a split that was written by hand. Only instances in this datacenter
+count, and the split stays while a service is failed over.
 """
 
 import asyncio

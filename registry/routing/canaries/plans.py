@@ -68,7 +68,7 @@ class Planner:
         release: Release | None,
         strategy: str,
     ) -> None:
-        """``strategy`` is the load balancing strategy if the policy sets none."""
+        """``strategy`` is the load balancing strategy to use if the policy has none."""
         split = split_of(policy)
         if split is None:
             raise CanaryRefused(
@@ -269,7 +269,7 @@ class Planner:
         )
 
     def _abandoned(self, version: str) -> set[str]:
-        """If another version's release is running, return its canary, to be retired.
+        """Return the canary of another running release, which must be retired.
 
         Raises CanaryRefused if that canary still has an instance.
         """
@@ -297,7 +297,7 @@ class Planner:
         return retired - {canary, ANY}
 
     def _has_others_in_use(self, canary: str) -> bool:
-        """False if all shares in use, except the canary's, have no instances.
+        """False if other shares than the canary's get calls, but have no instances.
 
         Such a split probably has a typo, such as `V1` for `v1`. A typo must not cause a
         version to be retired.
@@ -306,7 +306,7 @@ class Planner:
         return not in_use or not in_use.isdisjoint(self._weights)
 
     def _others(self, canary: str, retired: set[str]) -> tuple[dict[str, float], bool]:
-        """Return the weights of the versions that get the calls besides the canary.
+        """Return the weights of the non-canary versions that get calls.
 
         The second result is True if these weights were set by hand.
         """
@@ -352,7 +352,7 @@ class Planner:
 def _divided(weights: dict[str, float], pct: float) -> dict[str, float]:
     """Divide ``pct`` among versions by their weights.
 
-    No version gets 0 %, as that would retire it.
+    No version gets 0 %, because a share of 0 % marks a version as retired.
     """
     each = pct / sum(weights.values())
     pcts = {v: max(LEAST_PCT, round(each * weight, 3)) for v, weight in weights.items()}

@@ -61,7 +61,7 @@ class Versions:
     def __init__(
         self, context: ReplicaContext, traffic: TrafficMeter, strategy: str
     ) -> None:
-        """``strategy`` is the load balancing strategy if a policy sets none."""
+        """``strategy`` is the load balancing strategy to use if a policy has none."""
         self._catalog = context.catalog
         self._clock = context.clock
         self._pacer = context.pacer
@@ -148,7 +148,7 @@ class Versions:
     def versions(
         self, name: str, matched: Collection[str] = (), prepared: Shares | None = None
     ) -> list[VersionTraffic]:
-        """Return the versions that have an instance or calls, and the canary."""
+        """Return the canary and every version that has an instance or calls."""
         if is_remote(name):
             return []
         catalog, now_ms = self._catalog, self._clock.wall_ms()
@@ -225,8 +225,8 @@ class Versions:
     ) -> list[VersionTraffic]:
         """Return at most ``limit`` of the versions, sorted by name.
 
-        The canary is kept first, then worse versions that get calls, then the busiest
-        versions.
+        If there are too many, the canary is kept first. Next come the versions that
+        have the verdict "worse" and still get calls, and then the busiest versions.
         """
         if len(versions) <= limit:
             return versions

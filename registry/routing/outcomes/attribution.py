@@ -1,8 +1,9 @@
 """Finds the registration, and so the version, that a reported call went to.
 
-The instance may have ended since: the failed calls to a version that crashes must count
-for that version. Reports mostly name an address, and tombstones are stored by id. So
-the newest tombstones are indexed by address, but only when a report needs one.
+The registration may have ended since the call. It must still be found, so that the
+failed calls to a crashing version count for that version. Most reports name an address,
+but tombstones are stored by id. So this module indexes the newest tombstones by
+address, though only once a report needs a tombstone.
 
 Calls to another datacenter count for no version, as they say nothing about the
 versions that run in this datacenter.
@@ -41,7 +42,10 @@ class Attribution:
         self._index = 0
 
     def of_id(self, service: str, service_id: str) -> Called | None:
-        """Return the address and version of an id; None if the service never had it."""
+        """Return a registration's address and version, given its id.
+
+        Returns None if the service is not known to have had that id.
+        """
         if is_remote(service_id):
             return None
         present = self._catalog.instance(service_id)

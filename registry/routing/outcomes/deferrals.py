@@ -2,7 +2,8 @@
 
 If the response to a report has ``defer_ms``, the caller may delay reporting its fast
 successes for that long (a *deferral*). When a failure appears in the log, the caller
-gets the event "report". It then sends the delayed successes, and stops deferring.
+gets the event "report". The caller then sends the delayed successes, and stops
+deferring.
 
 Breakers and alerts assume that no call has succeeded if no success is reported. Three
 rules keep that assumption true:
@@ -19,7 +20,7 @@ rules keep that assumption true:
    count as trial calls.**
 
 A replica's load is measured by the reports that it would get without deferrals. CPU use
-would be a bad measure, as deferrals lower it.
+would be a bad measure, because deferrals reduce the CPU use.
 """
 
 from math import inf
@@ -37,8 +38,8 @@ from registry.support.bounded_map import BoundedMap
 # instances per second, on average over PERIOD_S.
 BUSY_PER_S = 200.0
 # After a failed call to a service, its callers may not defer reports for this long. A
-# replica also measures its load for this long before it allows deferrals. So even a
-# replica that has just started knows of all failures within the last PERIOD_S.
+# replica also measures its load for this long before it allows deferrals. That wait
+# ensures that a newly started replica has seen all failures of the last PERIOD_S.
 PERIOD_S = 30.0
 MAX_FAILING = 50_000
 
@@ -51,9 +52,9 @@ class Deferrals(Listener):
         self._now_s = context.clock.now_s
         self.busy_per_s = BUSY_PER_S
         self._failed_s = BoundedMap[str, float](MAX_FAILING)
-        # The services that have just begun to fail, whose callers must stop deferring
-        # reports. The broadcast tells those callers through their watch streams, and
-        # removes the entries.
+        # The services whose calls have just begun to fail, so that their callers must
+        # stop deferring reports. The task that broadcasts events to the watch streams
+        # tells those callers, and removes the entries.
         self.ended = BoundedMap[str, None](MAX_FAILING)
         self.restored()
         context.listen(self)
@@ -81,9 +82,10 @@ class Deferrals(Listener):
                 self._fail(counts.key[0])
 
     def _fail(self, service: str) -> None:
-        # Tell callers to stop deferring their reports. Do so even if the previous
-        # failure was slightly less than PERIOD_S ago, because another replica may
-        # already have allowed the callers to defer again.
+        # Tell callers to stop deferring their reports. Normally they have stopped
+        # already if the previous failure was less than PERIOD_S ago. But near the end
+        # of that time, another replica may have allowed them to defer again, so tell
+        # them then too.
         if self._calm_s(service) > PERIOD_S - SUCCESS_S:
             self.ended.put(service, None)
         self._failed_s.put(service, self._now_s())

@@ -5,10 +5,10 @@ instance's breaker is not closed, the buffered outcomes are written to the log a
 ``Outcomes`` command. ``heard`` reads the commands of other replicas, which may contain
 forwarded reports on this replica's picks. Those reports go to ``add`` too.
 
-While all calls succeed, nothing is written. One command is in flight at a time, the
-next command follows a quarter of a second later at the earliest, and idle tasks do not
-wake up. Outcomes are sent again only if the log has certainly not accepted them,
-because a failure that counts twice could eject a good instance.
+While all calls succeed, nothing is written. Only one command is in flight at a time,
+and commands are at least a quarter of a second apart. The tasks of this module do not
+wake up while they are idle. Outcomes are sent again only if the log has certainly not
+accepted them, because a failure that counts twice could eject a good instance.
 """
 
 import asyncio
@@ -40,8 +40,8 @@ from registry.state.catalog.records import key_of
 
 SEND_EACH_S = 0.25
 # How long to wait beyond a proposal's deadline. This lets the Raft layer report its own
-# timeout first. Unlike a timeout in this module, Raft's error can say whether the
-# command may be in the log.
+# timeout first. That is better than timing out here, because Raft's error can say
+# whether the command may be in the log.
 GRACE_S = 0.5
 # The pause before a retry, after a command that did not reach the log.
 RETRY_S = 1.0
@@ -53,8 +53,8 @@ END_EACH_S = 0.05
 # time out.
 MAX_ENDED = 100_000
 
-# The reporter's name for a trial call that was not reported before its pick's lease
-# expired.
+# The reporter name that is used for a trial call if its pick's lease expires before any
+# report arrives.
 NO_REPORTER = ""
 # The breaker states in which calls do not count.
 NOT_COUNTED = frozenset(
@@ -107,8 +107,9 @@ class OutcomeGatherer(Listener):
         self._sent = 0
         self._lost = 0
         self._expired = 0
-        # A hook that counts the successes buffered in ``Reports``. It is called before
-        # the counts are read or changed, so that calls count in their order of arrival.
+        # A hook that adds the successes buffered in ``Reports`` to the counts. It runs
+        # before the counts are read or changed, so that calls are counted in their
+        # order of arrival.
         self.settle: Callable[[], None] = lambda: None
         # Called whenever the result of a trial call is reported.
         self.trial_ended: Callable[[PickLease, Counts], None] = lambda *_: None

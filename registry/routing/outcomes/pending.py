@@ -31,9 +31,9 @@ MAX_TALLIES = 400_000
 # The most reports that wait to be forwarded to the replica that made their pick. Beyond
 # this limit, the oldest report is dropped.
 MAX_PICKS = 10_000
-# The most reporters that one window counts by name. All further reporters count
-# together as OTHERS. The limit is doubled for reporters whose calls fail, so that a
-# broken caller can be identified.
+# One window keeps separate counts for at most this many reporters. All further
+# reporters are counted together as OTHERS. The limit is doubled for reporters whose
+# calls fail, so that a broken caller can be identified.
 MAX_REPORTERS = 8
 OTHERS = "others"
 
@@ -47,9 +47,9 @@ BYTES_AT_ONCE = 64 * 1024
 # How long successes wait to be batched with others.
 SUCCESS_WAIT_S = 1.0
 # Successes that were reported at least this long ago are marked as old. Old successes
-# do not end a streak of failures at the leader. It takes longer than OLD_S until a
-# hanging call is reported as overdue. By then, the successes from before that call
-# already count as old.
+# do not end a streak of failures at the leader. OLD_S is shorter than the time after
+# which a hanging call is reported as overdue. So when that report arrives, the
+# successes from before the hanging call already count as old.
 OLD_S = 4.0
 
 _NEVER_S = -math.inf
@@ -173,8 +173,8 @@ class PendingWindow:
     def note_failure(self, now_s: float) -> None:
         """Note a failed call.
 
-        While the failure is in the sliding window, successful calls are sent to the
-        leader too.
+        For as long as this failure stays in the sliding window, the leader is also sent
+        the successful calls.
         """
         self._failed_s, self._since_failure = now_s, 0
 
@@ -437,8 +437,8 @@ class PendingOutcomes:
                 self.dropped += 1
         for key, pending, taken in reversed(batch.taken):
             if self._windows.get(key) is not pending:
-                # The instance's window is gone: its breaker has changed meanwhile, or
-                # the window was evicted for lack of room.
+                # The instance's window is gone. Either the instance's breaker has
+                # changed meanwhile, or the window was evicted for lack of room.
                 self.dropped += sum([bucket.calls for bucket in taken])
                 continue
             before = pending.tallies

@@ -10,8 +10,9 @@ service and instance. This table shows how a report reaches the circuit breakers
     another replica's pick                    forwards it if a breaker may need it
     a service and an instance                 records the calls
 
-A report takes O(1) in memory and waits for nothing. The leader decides later whether a
-breaker changes, from the reports that all replicas have received.
+Handling a report takes O(1) time, uses only data in memory, and waits for nothing. The
+leader decides later whether a breaker changes, from the reports that all replicas have
+received.
 
 The replica that gets a report adds the call to the service's traffic metrics (rate,
 errors, latency), whatever has become of the call's instance, lease or breaker. It also
@@ -24,8 +25,8 @@ report wakes up the replica while its CPU caches are cold. So the replica respon
 once, and records many successes together later. Successes in a list of reports take the
 fast path too, and are recorded at the end of the list. All code that reads or changes
 the call counts first calls ``settle``, which records the buffered successes. So a
-success is always recorded before any later failure. It is recorded with the time, the
-breaker state and the policy from when its report arrived.
+success is always recorded before any later failure. A buffered success is recorded with
+its report's arrival time, and with the breaker state and policy of that moment.
 """
 
 import asyncio
@@ -81,8 +82,8 @@ from registry.wire.routing import ReportAnswer
 # Reports are ignored while the instance's breaker is in one of these states. The trial
 # calls of a half-open breaker do count.
 _OPEN = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
-# Traffic metrics cover this time. If a report covers a longer time, its counts are
-# scaled down to this length.
+# The time window of the traffic metrics. If a report covers a longer time, its counts
+# are scaled down to this length.
 TRAFFIC_WINDOW_MS = 60_000
 # The fast path buffers successes for at most SETTLE_S, and holds at most MAX_WAITING of
 # them.
@@ -148,7 +149,7 @@ class Report(Struct, frozen=True, gc=False):
     # that breakers do not count it twice.
     overdue: int = 0
     waiting: int = 0
-    # The longest time that any of the ended calls has waited.
+    # The longest wait of any call that has ended.
     longest_ms: float = 0.0
     # The status of one of the ``error`` calls.
     failed_with: int = 0
@@ -664,7 +665,7 @@ class Reports(Listener):
         key = key_of(instance.registration)
         if report.waiting and self._is_down(key[0]):
             # The callers are stuck, so no new calls will show which instances hang.
-            # Count the calls that are still waiting as failures again.
+            # Therefore count each call that is still waiting as a failure once more.
             report = replace(report, overdue=report.waiting)
         if report.are_old and _is_on_trial(instance.breaker):
             report = replace(report, ok=0, slow=0)

@@ -14,8 +14,8 @@ from registry.state.catalog.machine import Listener
 from registry.state.catalog.views import Catalog
 from registry.support.bounded_map import BoundedMap
 
-# A report arrives within this time of its call's end. The client library batches
-# reports for 5 s.
+# A call's report arrives within this time after the call ends. The client library
+# collects reports for 5 s before it sends them.
 REPORTED_WITHIN_S = 15.0
 # The most stand-ins that are remembered after their end.
 MAX_FORMER = 20_000

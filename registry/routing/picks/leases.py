@@ -4,10 +4,10 @@
       '-----timeout--> expired: a later report finds no call
 
 A pick's lease is unrelated to a registration's lease. A call counts as in flight only
-if its caller asked for a lease. Every lease ends or expires, so the count always
-returns to 0. Leases are in memory only, so a restarted replica has none. Each pick's id
-contains an incarnation, which differs in each process, so an id from before a restart
-never matches a new lease.
+if its caller asked for a lease. Every lease ends or expires, so the number of calls in
+flight always returns to 0. Leases are in memory only, so a restarted replica has none.
+Each pick's id contains an incarnation, which differs in each process, so an id from
+before a restart never matches a new lease.
 """
 
 import heapq
@@ -76,8 +76,8 @@ class PickLeases:
     The event loop owns this object. Each operation is O(log n).
 
     Invariant: ``load`` returns the number of leases for calls to an address. The heap
-    ``_ends`` holds each lease in flight once. ``end`` rebuilds the heap when the ended
-    leases in it outnumber the leases in flight by more than ``SLACK``.
+    ``_ends`` has one entry for each lease in flight. ``end`` rebuilds the heap when the
+    ended leases in it outnumber the leases in flight by more than ``SLACK``.
     """
 
     def __init__(

@@ -100,9 +100,9 @@ class Pools:
         """Drop the pools of a service.
 
         If the service still has instances, its load balancers are kept: new balancers
-        could begin with the same picks each time, which would be unfair. The exception
-        is round robin, which begins at a random instance: if all balancers use it, they
-        are dropped.
+        could begin with the same picks each time, which would be unfair. Round robin
+        has no such problem, because it begins at a random instance. So the balancers
+        are dropped if they all use round robin.
         """
         if (service := self._services.get(name)) is not None:
             service.clear()

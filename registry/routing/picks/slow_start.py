@@ -14,7 +14,7 @@ from registry.state.catalog.records import key_of
 
 # The longest slow start that a policy can set. Start times older than this are dropped.
 MAX_S = 3_600.0
-# The expired start times are dropped once for every CLEAN_EACH new start times.
+# Expired start times are cleaned up after every CLEAN_EACH new entries.
 CLEAN_EACH = 1_000
 
 
@@ -57,7 +57,7 @@ class SlowStart(Listener):
             self._available[name] = self._listed(name)
 
     def changed(self, keys: list[Key]) -> None:
-        """Note the time of the instances that become available."""
+        """Record the current time for each instance that has become available."""
         if not self._available:
             return  # The usual case. This runs for each registration.
         is_new: bool | None = None
@@ -72,7 +72,7 @@ class SlowStart(Listener):
                 available.add(key)
                 if (
                     is_new is None
-                ):  # Old log entries, replayed to catch up, begin no slow start.
+                ):  # A replica that is replaying old log entries begins no slow start.
                     is_new = self._context.view().caught_up
                 if is_new:
                     self._since[key] = self._context.clock.now_s()

@@ -2,8 +2,8 @@
 
 A breaker's transition to half open begins a *round* of trial calls, and hands out
 (*deals*) permits to the replicas. A permit allows one call in flight, and is never
-copied. So invariant R3 holds: at most ``half_open_permits`` trial calls are in flight
-in the whole cluster. A permit has these states:
+duplicated. So invariant R3 holds: at most ``half_open_permits`` trial calls are in
+flight in the whole cluster. A permit has these states:
 
     dealt --> idle --a pick--> in flight --failed, or no report--> gone
               ^ | ^               |
@@ -23,9 +23,9 @@ in the whole cluster. A permit has these states:
    has had no caller for a quarter of the round hands over its permits.
 
 A replica that was stopped, was partitioned or has just started may apply a transition
-late. Its calls could then overlap with the next round, or it may have used its permits
-already before a restart. So such a replica takes no part in the transition's round. A
-replica that has kept up with the log for ``LATE_S`` without a break lags by at most
+late. That replica's calls could then overlap with the next round. It may also have used
+its permits already, before a restart. So a replica takes part in the round only if it
+has kept up with the log for ``LATE_S`` without a break. It can then still lag by up to
 ``LATE_S``. The leader therefore waits an extra ``LATE_S`` before it begins the next
 round.
 """
@@ -55,7 +55,7 @@ MAX_PER_PICK = 10
 
 @dataclass(slots=True)
 class Deal:
-    """This replica's share of one round of trial calls to one instance."""
+    """The trial permits that this replica got for one instance, in one round."""
 
     key: Key
     epoch: int
@@ -68,7 +68,8 @@ class Deal:
     round_s: float
     passed: int = 0
     # The last time that a pick on this replica could have used a permit for the
-    # instance. A replica gives its permits away only if that was a while ago.
+    # instance. A replica gives its permits away only if it has not needed them for a
+    # while.
     wanted_s: float = -math.inf
     asks_from_s: float = -math.inf
 

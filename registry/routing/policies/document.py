@@ -38,7 +38,7 @@ def differing(document: Document) -> Document:
 
 
 def difference(document: Document, usual: Document) -> Document:
-    """Return the fields of a document that differ from another document."""
+    """Return the fields of ``document`` that have another value in ``usual``."""
     differing: Document = {}
     for name, value in document.items():
         other = usual.get(name)

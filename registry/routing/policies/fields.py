@@ -152,7 +152,7 @@ def _with_default(field: Field[Any], default: object) -> Field[Any]:
 
 
 def _joined(path: str, name: str) -> str:
-    """Return the path of a field, with characters that are not printable escaped."""
+    """Return the path of a field, escaping any unprintable characters."""
     cut = name[:MAX_SHOWN_CHARS]
     shown = cut if cut and cut.isprintable() else ascii(cut)
     if len(name) > MAX_SHOWN_CHARS:

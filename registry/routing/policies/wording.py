@@ -53,7 +53,7 @@ def route_sentence(route: Route, policy: Policy) -> str:
 
 
 def settings(policy: Policy) -> Iterator[str]:
-    """Say what differs from the defaults, besides the routes."""
+    """Describe a policy's settings that differ from the defaults, except routes."""
     if policy.failover:
         yield f"Calls that find no instance {_failover(policy, 'go')}."
     for path, usual, value in texts.changed_fields(DEFAULT, policy):

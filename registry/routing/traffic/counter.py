@@ -50,12 +50,12 @@ from registry.support.names.addresses import host_port
 
 # How often the counts of a service with a running release are written.
 RELEASE_ROUND_S = 2.0
-# The target size of one command. Commands are small, as each replica applies a command
-# without a pause.
+# The target size of one command. Commands are kept small, because a replica cannot
+# pause while it applies a command.
 COMMAND_BYTES = 16 * 1024
-# The most bytes of version counts, and of instance counts, that a replica writes in one
-# round. Between rounds, a replica writes only the counts of running releases, one
-# command at a time.
+# The most bytes that a replica writes in one round: one limit for version counts, and
+# one for instance counts. Between rounds, a replica writes only the counts of running
+# releases, one command at a time.
 VERSIONS_BYTES, INSTANCES_BYTES = 192 * 1024, 96 * 1024
 # The oldest counts are written first. A service's counts get a head start in that
 # order: RELEASE_LEAD_S if the service has a running release, or else SEVERAL_LEAD_S if
@@ -74,7 +74,7 @@ MAX_WITH_KEY_LATENCIES = 4
 # key makes a service's counts ten times larger, so without a limit these counts would
 # use up the budget of the other services.
 MAX_WITH_KEYS, MAX_RELEASES_WITH_KEYS = 50, 500
-# The approximate memory of one service's unwritten counts by routing key.
+# The approximate memory of one service's unwritten per-routing-key counts.
 KEYS_BYTES = 40_000
 # A call is reported within about this time.
 REPORT_DELAY_MS = 5_000
@@ -109,7 +109,7 @@ class _Pending[K](msgspec.Struct, gc=False):
     is_late: bool = False
     # The first tries of each version; None if the service has no versions to compare.
     first_tries: dict[str, VersionTries] | None = None
-    # The sum, over all calls, of the time for which their reports were deferred; see
+    # The total time for which reports were deferred, summed over all calls; see
     # ``CallCounts``.
     deferred_ms: int = 0
 
@@ -402,7 +402,7 @@ class CallCounter:
         async for part in self._lane.slices(list(waiting.items())):
             ranked += [(self._rank_s(name, pending), name) for name, pending in part]
         async for _, name in self._lane.paced(sorted(ranked, key=itemgetter(0))):
-            # The memory budget has evicted the service meanwhile.
+            # Skip a service that was evicted meanwhile to free memory.
             if name not in waiting:
                 continue
             if left_bytes <= 0:

@@ -39,12 +39,13 @@ from registry.state.catalog.commands import CallCounts
 from registry.state.catalog.limits import MAX_CALLERS, MAX_SETBACKS
 from registry.support.bounded_map import BoundedMap
 
-# The shares of failed calls at which an outage begins, and below which it ends.
+# An outage begins when the share of failed calls reaches BEGIN_SHARE, and ends when it
+# falls below END_SHARE.
 BEGIN_SHARE, END_SHARE = 0.9, 0.7
 MIN_DURATION_MS, MIN_ERRORS = 60_000, 10
-# An outage needs one of two things: MIN_OTHER_ERRORS errors from callers other than the
-# worst caller, or MIN_FAULT_SHARE of the errors being clearly the service's fault (5xx
-# responses, hangs and timeouts).
+# An outage needs one of two things. Either callers other than the worst caller have had
+# MIN_OTHER_ERRORS errors. Or MIN_FAULT_SHARE of the errors are clearly the service's
+# fault (5xx responses, hangs and timeouts).
 MIN_OTHER_ERRORS, MIN_FAULT_SHARE = 3, 0.25
 # A call's report reaches the log within this time, including the delays in the client
 # and in the replica.
@@ -76,7 +77,7 @@ class _Streak(Struct, gc=False):
     # The time since which most calls have failed, taking all callers together. A single
     # caller may have been failing long before that.
     failing_ms: int
-    # When a call last succeeded, or the streak began.
+    # When a call last succeeded, or when the streak began if none has succeeded since.
     passed_ms: int
     # ``bad`` counts the calls that failed or hung, and ``errors`` only those that
     # failed.
@@ -120,7 +121,7 @@ class FailingCalls:
         return self.waits[service].since_ms if is_stuck else 0
 
     def stuck(self, service: str, now_ms: int, least_ms: int = STUCK_MS) -> int:
-        """Return how many overdue calls were waiting on average since the last success.
+        """Return the mean number of waiting overdue calls since the last success.
 
         The result is 0 until the calls have been overdue for ``least_ms``.
         """
@@ -139,10 +140,10 @@ class FailingCalls:
         """
         service = counts.key[0]
         if wait := self.waits.get(service):
-            # A success restarts the wait's timer. But a success removes the wait only
-            # if the last call became overdue more than LAG_MS ago. Otherwise the
-            # success may have happened before the call became overdue, and have been
-            # reported late.
+            # A success always restarts the timer of the ``_Wait`` record. But it
+            # removes the record only if no call has become overdue within LAG_MS.
+            # Otherwise the success may be a late report from before that call became
+            # overdue.
             if has_passed := counts.calls > counts.errors + counts.given_up:
                 wait.since_ms, wait.total_ms = at_ms, 0.0
             if _is_over(wait, at_ms) or (
@@ -280,7 +281,10 @@ def _sample(rounds: Rounds, first_ms: int) -> CallCounts:
 
 
 def _common_share(samples: list[CallCounts]) -> float:
-    """Return the overall share of bad calls, or the callers' mean share if lower."""
+    """Return the share of bad calls, in total or averaged over the callers.
+
+    The result is the lower of these two values.
+    """
     if not (samples := list(filter(_telling, samples))):
         return 0.0
     total = sum(map(_bad, samples)) / sum(map(_telling, samples))

@@ -16,8 +16,9 @@ from registry.state.catalog.commands import Key, TryCounts, VersionTries
 
 # A new version or a new instance is not blamed for being slow during this warm-up time.
 WARM_UP_MS = 30_000
-# A prime modulus that mixes the bits of a CRC. CRC is linear. If only its low bits were
-# used, the same instances would end up in a group together in every step of a release.
+# A prime modulus that mixes the bits of a CRC. The mixing is needed because a CRC is
+# linear: with only its low bits, the same instances would share a group in every step
+# of a release.
 _MIX = 65_521
 
 
@@ -32,7 +33,7 @@ class Tries(NamedTuple):
     given_up: int = 0
     client_errors: int = 0
     key_hash: int | None = None
-    # The latencies of some of these calls. They are needed only for calls with a
+    # The latencies of some of these calls. Latencies are needed only for calls with a
     # routing key.
     sample_ms: Sequence[float] = ()
     # False if the report has no status codes, so that 4xx responses look like

@@ -1,9 +1,9 @@
 """The calls of each version and instance in the last minute, from all replicas.
 
 A *round* is one batch of counts that a replica has written for a service. Few rounds
-are ever read, so they are kept encoded. If a round was written late, its time is moved
-forward by that delay. The reason is that the next round may be just as late, and the
-call rate must not fall while that round is on its way.
+are ever read, so they are kept encoded. If a round was written late, the delay is added
+to its time. The reason is that the next round may be just as late, and the call rate
+must not fall in the meantime.
 """
 
 from collections import defaultdict

@@ -51,8 +51,8 @@ DEFER_MS = int(DEFER_S * 1000)
 # This must fit into the extra second in COMPLETE_MS.
 RESTS_S = 0.5
 # A replica writes at most MAX_COMMANDS commands in one round. It keeps at most MAX_KEPT
-# commands, counting those from all replicas. MAX_KEPT is enough for a minute of
-# commands from the largest possible cluster, including read replicas.
+# recent commands in memory, from all replicas together. MAX_KEPT is enough for a minute
+# of commands from the largest possible cluster, including read replicas.
 MAX_COMMANDS, MAX_KEPT = 4, 1_100
 # The approximate memory of one service, and of one caller's counts from one round.
 SERVICE_BYTES, COUNTED_BYTES = 350, 800
@@ -70,7 +70,7 @@ class Calls(NamedTuple):
 
     total: int = 0
     errors: int = 0
-    # Hung and overdue calls are not among the errors, but timeouts are.
+    # ``errors`` includes the timeouts, but not the hung or overdue calls.
     hung: int = 0
     timeouts: int = 0
     # How many of the ``hung`` calls have waited for minutes, during which no call has
@@ -139,8 +139,8 @@ class TrafficMeter(Listener):
         # The counts that wait to be written, oldest first. They include those that did
         # not fit into the last round.
         self._unsent: dict[tuple[DependencyKey, int], CallCounts] = {}
-        # For each kept command: its time, and the lists in ``_heard`` that hold its
-        # counts.
+        # For each recent command that is kept in memory: its time, and the lists in
+        # ``_heard`` that hold the command's counts.
         self._kept: deque[tuple[int, list[list[Counted]]]] = deque()
         self._kept_counts = 0
         self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
@@ -218,8 +218,8 @@ class TrafficMeter(Listener):
                 if context.catalog.state_of(service) is ServiceState.UNKNOWN:
                     continue
                 key = naming.key(service, client, is_direct=True)
-                # Callers that share a token count as one caller. Count the calls from
-                # the token's first address separately from the rest. That shows whether
+                # Callers that share a token count as one caller. But keep separate
+                # counts for the first address that uses the token. They show whether
                 # only one of those callers is broken.
                 source = 0
                 if has_sources and key[1] == TOKEN and key not in tokens:
@@ -482,7 +482,7 @@ def mean_ms(total_ms: int, calls: int) -> int:
 
 
 def recent_ms(now_ms: int) -> range:
-    """Return the range of write times for which counts still count as recent."""
+    """Return the range of times at which recent counts can have been written."""
     return range(now_ms - COMPLETE_MS - WINDOW_MS + 1, now_ms + WINDOW_MS)
 
 
@@ -556,9 +556,9 @@ def weights_of(
 ) -> list[float]:
     """For each batch of counts, return how much one of its calls adds to the rate.
 
-    Each batch covers its own time span, and only the part of that span that lies inside
-    the window counts. While callers may defer their reports of successes, the window
-    ends DEFER_MS earlier.
+    Each batch covers its own time span, and any part of that span outside the window is
+    ignored. While callers may defer their reports of successes, the window ends
+    DEFER_MS earlier.
     """
     spans = [(at_ms, c.span_ms + c.deferred_ms) for at_ms, c in found]
     end_ms = now_ms - COMPLETE_MS

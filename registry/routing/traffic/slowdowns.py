@@ -28,9 +28,9 @@ from registry.wire.times import time_of
 # A call is slow if it takes this many times the usual p95, and at least this long.
 FACTOR, FLOOR_MS = 4, 250
 MIN_CALLS, MIN_DURATION_MS = 10, 90_000
-# KEPT_MS has two uses. A caller is forgotten after this long without a call. And for
-# this long after a slowdown has begun, calls are still compared with the usual latency
-# from before the slowdown, even if that latency had been measured for only a minute.
+# KEPT_MS has two uses. First, a caller is forgotten after this long without a call.
+# Second, when a slowdown begins, the usual latency is frozen for this long, even if it
+# had been measured for only a minute.
 KEPT_MS = 1_800_000
 
 
@@ -39,12 +39,12 @@ class _Pace(Struct, gc=False):
 
     # The time of the caller's last batch of counts.
     at_ms: int
-    # The number of slow calls minus the number of fast calls, clamped to plus or minus
-    # ``MIN_CALLS``.
+    # The number of slow calls minus the number of fast calls, kept between
+    # ``-MIN_CALLS`` and ``MIN_CALLS``.
     balance: float = 0.0
     was_quick: bool = False
-    # Since when ``balance`` has been positive. It is 0 if the balance is not positive,
-    # or if the caller's calls were never fast.
+    # The time since which ``balance`` has been positive. This field is 0 if the balance
+    # is not positive, or if the caller's calls were never fast.
     since_ms: int = 0
     usual_ms: float = 0.0
 
@@ -60,14 +60,15 @@ class Slowdowns(Listener):
         self._slowed: set[DependencyKey] = set()
 
     def restored(self) -> None:
-        """Keep everything: a snapshot does not invalidate the callers' speeds."""
+        """Do nothing: the callers' speeds stay valid after a snapshot is restored."""
 
     def counted(self, command: NoteTraffic) -> None:
         for counts in command.items:
             pace = self._paces.pop(counts.key, None)
             if pace is None and self._traffic.usual.of(counts.key[0]) is None:
-                # There is nothing to compare with yet. Keeping no entry also saves the
-                # memory for short-lived services, which the budget could not evict.
+                # The service has no usual latency to compare with yet. Storing no entry
+                # also saves memory: the memory budget could not evict the entries of
+                # short-lived services.
                 continue
             if pace is None or command.at_ms - pace.at_ms > KEPT_MS:
                 pace = _Pace(command.at_ms)
@@ -81,13 +82,13 @@ class Slowdowns(Listener):
         if at_ms - pace.since_ms > KEPT_MS:
             # Refresh the usual latency, unless a slowdown began recently. The traffic
             # meter may already have included this batch of counts in the usual latency,
-            # but that matters little.
+            # but including it makes little difference.
             usual = self._traffic.usual.of(counts.key[0])
             pace.usual_ms = usual.p95_ms if usual else 0.0
         balance = pace.balance + _excess(counts.latencies, pace.usual_ms)
         pace.balance = max(-MIN_CALLS, min(MIN_CALLS, balance))
         pace.was_quick |= balance <= -MIN_CALLS
-        # After a gap without calls, the slowdown's duration starts again, as the
+        # After a gap without calls, the slowdown is timed from zero again, because the
         # service may have been fast during the gap.
         since_ms = pace.since_ms if at_ms - pace.at_ms <= WINDOW_MS else 0
         pace.since_ms = (since_ms or at_ms) if pace.was_quick and balance > 0 else 0
@@ -115,7 +116,7 @@ class Slowdowns(Listener):
         return Slowness(p95_ms, first.usual_ms, time_of(first.since_ms))
 
     def calls(self, key: DependencyKey) -> BadCalls | None:
-        """Return one caller's calls if they have become slow, however recently."""
+        """Return one caller's calls if they have become slow, even if only just now."""
         if (pace := self._paces.get(key)) is None or not pace.since_ms:
             return None
         latencies = self._traffic.last_minute(key[0], [key]).latencies

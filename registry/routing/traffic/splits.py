@@ -45,7 +45,7 @@ def with_default_route(policy: Policy, route: Route | None) -> Policy:
 
 
 def without_split(policy: Policy) -> Policy:
-    """Remove the split between versions, but keep its shares' common conditions."""
+    """Remove the split between versions, but keep its other conditions."""
     if (split := split_of(policy)) is None:
         return policy
     route = None if split.conditions == Subset() else Route(subset=split.conditions)

@@ -6,8 +6,8 @@ succeeds. The usual values are the medians of the last 60 periods. The latest tw
 periods are left out, as an incident may have begun in them.
 
 Long polls can be too rare to show in a percentile. So callers also report their longest
-wait. A wait counts as usual once calls have reached it in three different minutes of an
-hour. A single incident, whose calls all end together, is not enough for that.
+wait. A wait counts as usual once calls have waited that long in three different minutes
+within an hour. A single incident, whose calls all end together, is not enough for that.
 """
 
 from array import array

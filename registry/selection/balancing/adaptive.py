@@ -7,8 +7,8 @@ cube is from Suresh et al., "C3: cutting tail latency in cloud data stores", 201
 
 Each pick draws three instances. The first is drawn by weight, and gets the call unless
 one of the other two (its *rivals*) is much cheaper. Two kinds of instances look cheap
-without being better. ``_rivals`` leaves them out, unless the instance that was drawn
-first clearly hangs, is slow or fails. The two kinds are:
+without being better. ``_rivals`` lets them compete only if the first instance is
+clearly hanging, slow or failing. The two kinds are:
 
 - An instance that refuses calls at once has a low latency, and no calls in flight. A
   404 may be a normal response, so only a comparison with the other instances shows
@@ -217,7 +217,7 @@ class Adaptive(BalancingPolicy):
                 yield rank
 
     def _is_silent(self, pool: Pool, rank: int) -> bool:
-        """True if results arrive for other instances, but none for this one's picks."""
+        """True if this instance's picks get no results, while other picks do."""
         record = self._record(pool.ids[rank])
         missed = (self._calls - record.at_call) * pool.weights[rank] / pool.sums[-1]
         return missed > SILENT_AFTER and bool(record.picked_s)

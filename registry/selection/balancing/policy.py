@@ -48,11 +48,11 @@ class Candidate:
 
 
 class Pool:
-    """The candidates at one time. Immutable: a changed set is another object.
+    """An immutable set of candidates. Each change creates a new pool.
 
-    Derived data is computed at its first use, and all policies share it. A *place* is
-    an index into ``candidates``. A *rank* is an index among only those candidates that
-    can be picked.
+    Derived data is computed at its first use, and all balancing strategies share it. A
+    *place* is an index into ``candidates``. A *rank* is an index among only those
+    candidates that can be picked.
     """
 
     def __init__(self, candidates: Iterable[Candidate]) -> None:

@@ -32,15 +32,14 @@ from hashlib import blake2b
 from math import inf
 from struct import Struct
 
-# The number of points on the ring for each id. With 16, the keys would hardly be spread
-# more evenly, and sorting would take a third longer.
+# The number of points on the ring for each id. With 16 points, the routing keys would
+# hardly be spread more evenly, and sorting would take a third longer.
 POINTS = 12
 # The number of probes per routing key. One digest holds this many 32-bit numbers.
 PROBES = 16
 # The minimum weight, relative to the heaviest id. Lower weights are raised to this
-# minimum, because larger differences make the search slow. If a weight is raised in
-# this way, one id's weight can affect unrelated routing keys. That happens in no other
-# case.
+# minimum, because larger differences make the search slow. Raising a weight in this way
+# is the only case in which one id's weight can affect unrelated routing keys.
 LIGHTEST = 1 / 16
 # This limit lets a 32-bit position and its id's number fit in one float. Floats sort
 # three times as fast as pairs.
@@ -62,9 +61,9 @@ class Ring:
         """Raises ValueError if there are more than ``MAX_IDS`` ids."""
         if len(ids) > MAX_IDS:
             raise ValueError(f"a ring takes {MAX_IDS} ids")
-        # The fractional part of a point encodes which id the point belongs to, as that
-        # id's index among the sorted ids. The fraction also breaks ties between equal
-        # distances, in the same way in every ring.
+        # The fractional part of a point is used to store which id owns the point: it
+        # encodes that id's index among the sorted ids. The fraction also breaks ties
+        # between equal distances, in the same way in every ring.
         self._order = sorted(range(len(ids)), key=ids.__getitem__)
         points: list[float] = []
         for number, rank in enumerate(self._order):

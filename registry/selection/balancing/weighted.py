@@ -84,9 +84,9 @@ class Weighted(BalancingPolicy):
         total = pool.sums[-1]
         turns = [min(total / pool.weights[rank], _LONGEST) for rank in ranks]
         ahead = [kept.get(pool.ids[rank], 0.0) for rank in ranks]
-        # Shift all start times, so that the candidates together are neither ahead of
-        # their shares nor behind. Otherwise some candidates would always be picked
-        # late.
+        # Shift all start times, so that on average the candidates are neither ahead of
+        # their fair number of picks nor behind it. Otherwise some candidates would
+        # always be picked late.
         surplus = sum(ahead)
         releases = [
             one * turn - surplus for one, turn in zip(ahead, turns, strict=True)

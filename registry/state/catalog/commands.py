@@ -5,8 +5,8 @@ needs. An older version would silently ignore a new field. Therefore a command t
 a new field must declare a newer schema; see ``SchemaOf`` and ``needing``. The exception
 is a field that the handler ignores until the cluster has agreed on the field's schema.
 
-The wall-clock times in commands (``at_ms``) are for display. Their only effect on
-behavior is on how many instances count as lost; see ``setbacks``.
+The wall-clock times in commands (``at_ms``) are for display. They affect only one
+decision: how many instances count as lost; see ``setbacks``.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -47,7 +47,8 @@ Key = tuple[ServiceName, str, int]
 # service name, host, port and registration id.
 SeparateKey = tuple[ServiceName, str, int, ServiceId]
 # The key of any instance. Registrations without ``is_separate`` share one instance per
-# address, whose key is a ``Key``. For both kinds of key, ``key[:3]`` is the address.
+# address, and that instance has a ``Key``. For both kinds of key, ``key[:3]`` is the
+# address.
 InstanceKey = Key | SeparateKey
 # A sync's fencing token. The first number is the sync's term, which changes when
 # another process takes over the sync. The second is the sequence number of that
@@ -113,11 +114,11 @@ class Register(
     # used little of the limit. If True, this command may use that reserve. Ignored
     # before schema 14.
     uses_reserve: bool = False
-    # The uid of a Kubernetes pod that has proved that ``host`` is the pod's own
+    # The uid of a Kubernetes pod, set only if ``host`` is proven to be the pod's own
     # address. The proof is that the token names the pod, and that the request came from
-    # ``host``. If this field is set, the command ends other pods' registrations of
-    # other services at this host and port, like ``exclusive``. Ignored before schema
-    # 15.
+    # ``host``. If this field is set, the command works like ``exclusive``: it ends the
+    # registrations at this host and port that belong to both another pod and another
+    # service. Ignored before schema 15.
     pod: str = ""
 
 
@@ -152,8 +153,8 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
     cause: str
     at_ms: int
     # Schema 2: True if the status comes from the leader's health monitor, which checks
-    # only the instance's newest registration. The status ``healthy`` then also revives
-    # an expired lease.
+    # only the instance's newest registration. If True, the status ``healthy`` also
+    # revives an expired lease.
     by_check: bool = False
     # Schema 2: the service itself reports the status. Its cause replaces the cause from
     # a check, even if the status stays the same.
@@ -230,9 +231,9 @@ class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     service_id: ServiceId
     generation: int
-    # The log position at which the lease last changed, according to the leader when it
-    # noticed the expiry. If the lease has changed since then, for example by a
-    # heartbeat, the expiry is refused.
+    # The log position of the lease's last change, as the leader saw it when it noticed
+    # the expiry. The expiry is refused if the lease has changed since then, for example
+    # by a heartbeat.
     renewed_at: int
     # How many seconds passed without a heartbeat or a passing check. The stored cause
     # quotes this number.
@@ -545,7 +546,7 @@ class Unrenewed(
 ):
     """Services that a sync's token is no longer allowed to register.
 
-    The sync's copies in these services therefore expire.
+    The copies that the sync has registered in these services therefore expire.
     """
 
     services: tuple[ServiceName, ...]
@@ -588,8 +589,8 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     # Schema 12: the services that the sync's token may register. Empty if unknown. Like
     # ``unrenewed``, this is set by the replica that receives the report.
     rights: tuple[str, ...] = ()
-    # Schema 12. The catalog sets this when the sync expires, if the sync had no copies
-    # left, or only drained ones.
+    # Schema 12: True if the sync has expired, and at that time had no copies left, or
+    # only drained ones. The catalog sets this field.
     ended_empty: bool = False
     # Only with ``is_partial``: True if the sync has no copies from the unreadable part
     # of the source.
@@ -650,9 +651,9 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
     # operators can see that it expired.
     removes_record: bool
     at_ms: int
-    # Schema 12: if True, the sync itself does not end. Instead, the command ends each
-    # copy that meets two conditions: the sync's token is no longer allowed to register
-    # the copy's service, and the copy was last renewed by the report at log position
+    # Schema 12: if True, the sync itself does not end. Instead, the command ends the
+    # sync's copies in the services that its token may no longer register. Among those,
+    # it ends only the copies that were last renewed by the report at log position
     # ``expected``.
     only_unrenewed: bool = False
 
@@ -727,7 +728,7 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
 
 
 class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
-    """An operator acknowledges an outage or lost instances, so they are not shown."""
+    """Hide an outage or lost instances that an operator has acknowledged."""
 
     schema: int = SchemaOf.outages
     name: ServiceName
@@ -742,7 +743,7 @@ class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
 
 
 class NoteLooks(Command, frozen=True, gc=False, tag="note_looks", kw_only=True):
-    """Record occasional lookups that found no instance.
+    """Count lookups that found no instance toward a service's outage.
 
     One such lookup does not make a service count as down, but several do.
     """
@@ -807,7 +808,7 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     # ``overdue`` counts calls that became overdue but have not ended, so they are not
     # included in ``calls``. ``waiting`` counts each such call again every few seconds
     # while it still waits. Version 0.6.0 ignores ``overdue`` and all fields below it.
-    # Before schema 15, none of the fields from here on is set, except ``results``.
+    # Before schema 15, ``results`` is the only one of these fields that is set.
     overdue: int = 0
     waiting: int = 0
     # The duration of the longest finished call, if it took several seconds.
@@ -819,7 +820,7 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     source: int = 0
     # Callers may delay their reports of successes. This is the average delay: how long
     # before the start of the counted period (``span_ms``) the calls began. The value is
-    # at least 1 while callers are allowed to delay their next reports.
+    # never 0 while callers are allowed to delay their next reports.
     deferred_ms: int = 0
 
 

@@ -219,7 +219,7 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
 def _within_permissions(
     state: State, new: Registration, rights: tuple[str, ...]
 ) -> Registration:
-    """Keep a new registration from taking an id or a name from other tokens' services.
+    """Protect the ids and names of other tokens' services from a new registration.
 
     ``rights`` lists the other services that the token may register. Any service that
     the token may not register is protected in two ways. If a protected service has a
@@ -345,7 +345,7 @@ def _full_for(
 
 
 def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bool:
-    """True if a repeated exclusive registration must not evict other services.
+    """True if an exclusive Register is a repeat that must not evict other services.
 
     ``claim`` is the previous lease or tombstone with the same id. Since schema 9, the
     result is True if that previous registration was at the same address, and either was
@@ -514,7 +514,7 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
 
 
 def _goes_on_failing(slot: Slot, command: SetStatus) -> bool:
-    """True if a failing check only has a new cause.
+    """True if the command only gives a new cause for a check that still fails.
 
     The failure keeps its start time.
     """
@@ -826,11 +826,11 @@ def _cause_of_expiry(lease: Lease, after_s: float) -> str:
 
 
 def forget(state: State, position: int, command: Forget) -> Outcome:
-    """Remove a limited number of records from before position ``before``.
+    """Remove a limited number of records older than log position ``before``.
 
-    This covers ended registrations, drains whose address has no instance, callers,
-    outages, unused claims on names, addresses that failovers avoid, and the histories
-    of removed policies. The oldest records go first.
+    The oldest records go first. These kinds of records are removed: ended
+    registrations, drains whose address has no instance, callers, outages, unused claims
+    on names, addresses that failovers avoid, and the histories of removed policies.
     """
     # The outcome does not count the following removals. Outcomes must be equal on all
     # replicas, but after an upgrade the replicas may remember different ended
@@ -1047,10 +1047,10 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
     """Apply the leader's decision to change an instance's circuit breaker.
 
     The leader judges the calls. Its decision may arrive late, so this handler checks
-    two things. Neither the instance's newest registration nor its breaker may have
-    changed since the decision (I5). And the breakers must not eject more of the
-    service's instances than its policy allows (R1). The outcome carries the breaker's
-    new epoch, which is the log position of this command.
+    two conditions. First, the instance's newest registration and its breaker must both
+    be unchanged since the decision (I5). Second, the breakers must not eject more of
+    the service's instances than its policy allows (R1). The outcome carries the
+    breaker's new epoch, which is the log position of this command.
 
     The refusals are checked in this order: UNKNOWN_SERVICE_ID if there is no such
     instance, then STALE_GENERATION, then EJECTION_LIMIT.

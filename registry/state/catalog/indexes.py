@@ -266,8 +266,8 @@ class Annotated:
     def of(self, key: str, value: str) -> Collection[ServiceId]:
         """Return the ids of the registrations whose annotation ``key`` has this value.
 
-        The letter case of the value is ignored. The result is unordered, includes
-        records of machines, and is not a copy.
+        The letter case of the value is ignored. The result is unordered, and includes
+        records of machines. It is the index's own collection, so do not change it.
         """
         found = self.by_key[key].get(value.lower(), ())
         return (found,) if isinstance(found, str) else found

@@ -59,8 +59,8 @@ class Subscription[R: Versioned]:
         self._is_root = is_root
         self.names: set[str] = set()
         self.is_wildcard = False
-        # True if the set of names that the wildcard covers may have changed. The caller
-        # must then reset this flag, and call ``set_listed``.
+        # True if the set of names that the wildcard covers may have changed. The
+        # calling code must then reset this flag, and call ``set_listed``.
         self.needs_listing = False
         # The names that the wildcard covers: the names of the existing resources, plus
         # the names that were passed to ``keep``.
@@ -135,9 +135,9 @@ class Subscription[R: Versioned]:
         is_wildcard |= self.is_wildcard and WILDCARD not in dropped
         dropped &= self.names
         self._unsubscribe(dropped, is_wildcard)
-        # Resend the resources for both dropped and added names. The client cannot know
-        # whether the wildcard still covers a name that it drops. And it may have
-        # forgotten a resource that it subscribes to again.
+        # Resend the resources for both dropped and added names. For a dropped name, the
+        # client cannot know whether the wildcard still covers it. For an added name,
+        # the client may have forgotten the resource since an earlier subscription.
         if self.is_wildcard:
             self._owe(dropped)
         self._subscribe(added - {WILDCARD})
@@ -230,7 +230,7 @@ class Subscription[R: Versioned]:
         return name in self._owed
 
     def take_stale(self) -> set[str]:
-        """Return the names that the caller must look up and pass to ``learn``."""
+        """Return the stale resource names, to be looked up and passed to ``learn``."""
         stale, self._stale = self._stale, set()
         return stale
 

@@ -39,13 +39,13 @@ class Absences:
                     )
 
     def doubt(self, canary: str, called: Iterable[str]) -> str:
-        """Return a reason if too many canaries are ejected or unhealthy, else "".
+        """Say why, if too many canary instances are ejected or unhealthy; else "".
 
         The canary is compared with ``called``, the versions that get calls.
         """
         absent, every = self.cut_off + self.unhealthy, self._healthy + self.unhealthy
-        # A single unhealthy instance is not held against the canary, as its host may
-        # have failed.
+        # A single unhealthy instance is not held against the canary, because its host
+        # may have failed.
         if not self.cut_off[canary] and absent[canary] <= 1:
             return ""
         others = set(called) - {canary}

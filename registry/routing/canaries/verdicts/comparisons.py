@@ -56,8 +56,8 @@ STRATUM_CALLS = 100
 # calls. That state lasts for another COLD_FOR_MS, because a small batch of reports may
 # happen to contain no call to the new instances.
 COLD_SHARE, COLD_FOR_MS = 0.04, 5_000
-# A version also counts as warming up until it has had this many calls per instance, as
-# caches fill only through calls.
+# A version also counts as warming up until it has had this many calls per instance,
+# because only calls fill its caches.
 WARM_UP_CALLS = 75
 # Outside a running release, a version counts as new for this long after it appeared,
 # unless it is the service's oldest version.
@@ -81,14 +81,14 @@ COMPARISON_BYTES = 50_000
 # excess, summed over all comparisons. At this limit, a large comparison is discarded
 # unless its service has a running release.
 MAX_EXTRA_BYTES = 50_000_000
-# ``_single`` remembers which version of each service was called last, in order to
-# notice when a second version gets calls. It is cleared once it holds this many
-# services.
+# The most services in ``_single``; at this size, the map is cleared. ``_single``
+# remembers which version of each service was called last, in order to notice when a
+# second version gets calls.
 MAX_SINGLE = 50_000
-# Computing verdicts takes about 1 ms per COMPARISON_BYTES of memory. Listing the
-# service states needs the verdicts of all services. If computing all of them would take
-# more than JUDGED_AFRESH ms, the listing uses cached verdicts. Each ms above
-# JUDGED_AFRESH keeps the verdicts cached for another KEPT_FOR_S seconds.
+# Computing a comparison's verdicts takes about 1 ms for each COMPARISON_BYTES of its
+# memory. A listing of the service states needs the verdicts of all services. If
+# computing all of them would take more than JUDGED_AFRESH ms, the listing uses cached
+# verdicts. The cache then lasts KEPT_FOR_S seconds for each ms above JUDGED_AFRESH.
 KEPT_FOR_S, JUDGED_AFRESH = 0.01, 100
 
 NOT_CALLED = "it has had no call in the last minute"
@@ -211,8 +211,8 @@ class Comparison:
     ) -> Judgement:
         """Judge a version as ``judging.judge`` does.
 
-        In addition, a version is good only while both it and another version still get
-        calls.
+        In addition, a version is good only while it still gets calls, and so does at
+        least one other version.
         """
         periods = [
             replace(one, strata=with_stratum(one.strata, self._open))
@@ -263,7 +263,8 @@ class Comparisons(Listener):
     """The comparisons of all services, with a cache of their verdicts."""
 
     # The memory budget may evict only the comparisons of services without instances. If
-    # it evicted that of a running service, the service would seem to have had no calls.
+    # a running service lost its comparison, that service would seem to have had no
+    # calls.
     evictable_up_to = Worth.DOWN
 
     def __init__(
@@ -409,7 +410,10 @@ class Comparisons(Listener):
         return list(self._services)
 
     def of(self, name: str) -> dict[str, Judgement]:
-        """Return the verdict on each version, from its calls and a canary's crashes."""
+        """Return each version's verdict, which is based on its calls.
+
+        A canary's verdict also depends on its crashes.
+        """
         judged, release = self._by_calls(name), self._catalog.policies.release(name)
         canary = canary_of(self._catalog.policies.in_force(name), release)
         if not canary or (release and release.phase is ReleasePhase.PROMOTED):

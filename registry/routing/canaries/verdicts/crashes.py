@@ -15,8 +15,8 @@ A crash is anything that ``catalog.outages.setbacks`` counts as an instance's fa
    crash is overdue. This does not apply if the other versions have crashed about as
    often in this release.
 
-Crashes, like calls, are not stored in snapshots. But the catalog's own record of a
-crash loop is stored, so no replica judges a looping canary good.
+Snapshots store neither the individual crashes nor the calls. But they do store the
+catalog's own record of a crash loop, so no replica judges a looping canary good.
 """
 
 from collections import Counter, defaultdict
@@ -32,33 +32,33 @@ from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import host_port
 from registry.wire.traffic import MAX_CRASH_WAIT_S
 
-# At the likelihood ratio PROOF, a canary is proven worse. At the lower ratio SUSPICION,
-# the canary becomes a suspect, and the verdict "good" is delayed.
+# If the likelihood ratio reaches PROOF, the canary is proven worse. If it reaches only
+# SUSPICION, the canary becomes a suspect, and the verdict "good" is delayed.
 PROOF, SUSPICION = 2_000, 10
 # A canary is tolerated if it crashes at most this many times as often as the other
 # versions.
 TOLERATED = 2
-# An old instance counts as being in a crash loop if it has this many crashes more than
-# the average of the other old instances.
+# An old instance counts as being in a crash loop if its number of crashes exceeds the
+# average of the other old instances by this much.
 LOOP_LEAD = 4
 # The crashes are tested over each of these time spans, so that a long time without
 # crashes does not hide a new crash loop.
 PERIODS_MS = (60_000, 240_000, 900_000, 3_600_000)
-# Instance failures within this time count as one event. When a host fails, the failure
-# may be detected up to this much later for one of its instances than for another,
-# through their leases and checks.
+# Instance failures within this time count as one event. Each instance has its own lease
+# and checks, so when a host fails, the failures of its instances may be detected up to
+# this far apart.
 TOGETHER_MS = 40_000
-# A unit is a group of instances that fail together. For each unit of the canary, the
-# old versions are counted as at most this many units, because the old instances may all
-# run on a few hosts.
+# A unit is a group of instances that fail together. The old versions count as at most
+# MAX_ODDS times the canary's number of units, because the old instances may all run on
+# a few hosts.
 MAX_ODDS = 3
 # In the comparison, the old versions get a credit: they are treated as if they had one
 # extra unit that has run for CREDIT_MS without a crash. A unit is a group of instances
 # that fail together.
 #
-# The credit weighs more when the tested time span is short. So it takes fewer crashes
-# to detect a fast crash loop than a slow one. The credit shrinks if the old versions
-# also crash, because a few crashes in a row may then be chance.
+# The credit has more weight when the tested time span is short. So it takes fewer
+# crashes to detect a fast crash loop than a slow one. The credit shrinks if the old
+# versions also crash, because a few crashes in a row may then be chance.
 CREDIT_MS = 600_000
 # After a crash, a canary is not judged good for at least MIN_WAIT_MS. If its crashes
 # make it a suspect, it waits for SUSPECT_WAIT_MS.

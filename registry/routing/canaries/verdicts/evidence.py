@@ -20,12 +20,12 @@ Shafer, "Game-theoretic statistics and safe anytime-valid inference", 2023):
    so that a long good past does not hide a new fault.
 
 "Good" needs its own proof: a confidence interval must rule out a large difference. Slow
-calls are judged like failures. Latencies are weighted samples, so they count by Kish's
-effective sample size.
+calls are judged like failures. Latencies are weighted samples, so Kish's effective
+sample size is used in place of their number.
 
-All of this assumes that calls are independent. The calls of one routing key, or to one
-instance, are not. So ``outliers`` finds the few groups of calls that fail more than the
-rest.
+All of this assumes that calls are independent. That does not hold for calls that share
+a routing key or an instance. So ``outliers`` finds the few groups of calls that fail
+more than the rest.
 """
 
 from collections.abc import Iterable
@@ -57,8 +57,8 @@ class Evidence(NamedTuple):
     bad: float = 0.0
     other_calls: float = 0.0
     other_bad: float = 0.0
-    # How many of all bad calls would be expected at this version, if it failed exactly
-    # TOLERATED times as often as the others.
+    # How many of all the bad calls this version would be expected to have, if it failed
+    # exactly TOLERATED times as often as the other versions.
     expected: float = 0.0
 
     def plus(self, other: Evidence) -> Evidence:
@@ -162,9 +162,10 @@ def outliers(groups: Groups, most: int) -> list[int]:
 
 
 def kept_parts(groups: Groups, left_out: list[int]) -> tuple[float, float]:
-    """Return what is left of the calls without the groups in ``left_out``.
+    """Return how much remains after removing the groups in ``left_out``.
 
-    The result has two fractions: of all calls, and of the bad calls.
+    The result has two fractions: the remaining part of all calls, and the remaining
+    part of the bad calls.
     """
     (calls, bad), (kept, kept_bad) = _sum(groups), _sum(groups, left_out)
     return (kept / calls, kept_bad / bad) if bad else (1.0, 1.0)

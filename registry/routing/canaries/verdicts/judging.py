@@ -5,9 +5,9 @@ of calls (see ``measures``). A *key* is a routing key.
 
 1. A version is worse if one measure proves it worse for some time span. Each span from
    the start of a period until now is tested. A key always goes to the same version, so
-   the version must still be provably worse after leaving out the keys that fail
-   unusually often, and the single worst key. A short burst of failures proves nothing
-   either, as its calls have one common cause.
+   one bad key could make that version look bad. The proof must therefore also hold
+   without the single worst key, and without any keys that fail unusually often. A short
+   burst of failures proves nothing either, as its calls have one common cause.
 2. A version is good if no measure suggests that it is worse, and the calls of the
    release's current step rule out a large difference. Unusually bad instances of the
    other versions are left out of this comparison. One or two unusually bad keys of the
@@ -90,16 +90,16 @@ BURST_SLOTS = 2
 COLD_MARGIN = 0.25
 # A version is never judged good if at least this share of its calls fails.
 FAILING_SHARE = 0.5
-# The thresholds for a canary that fixes a broken version (rule 4 above). The canary
-# needs MIN_CALLS_FIX calls in the current step. During the release, the other versions
-# must have failed at least MIN_BROKEN_CALLS calls, and at least BROKEN_SHARE of their
-# calls.
+# The thresholds for a canary that fixes a broken version (rule 4 in the module's
+# docstring). The canary needs MIN_CALLS_FIX calls in the current step. During the
+# release, the other versions must have failed at least MIN_BROKEN_CALLS calls, and at
+# least BROKEN_SHARE of their calls.
 MIN_CALLS_FIX, MIN_BROKEN_CALLS, BROKEN_SHARE = 300, 5, 1 / 3
 # The failed calls of an instance that is killed are spread over at most this many
 # calendar minutes.
 CRASH_MINUTES = 2
-# Finding outliers is slow. So a time span of more than this many periods is tested only
-# if its number of periods is a multiple of this number.
+# Finding outliers is slow. So time spans longer than STRIDE periods are tested only at
+# multiples of STRIDE periods. The longest time span is always tested.
 STRIDE = 8
 
 ALONE_REASON = "no other version gets calls, so there is nothing to compare with"
@@ -198,8 +198,8 @@ def _scope(
 def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
     """Describe the evidence that the version is worse; "" if there is not enough.
 
-    Each time span from some period until now is tested. The text covers the longest
-    span that reaches ``e_value``.
+    The test covers the last period, then the last two periods, and so on. The text
+    describes the longest of these time spans whose evidence reaches ``e_value``.
     """
     measure, text = series.measure, ""
     sums = list(_since_each(series))
@@ -224,10 +224,10 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
         if measure.percentile and is_proof and pauses < 1:
             continue
         # If a short burst could explain the bad calls, test again without the worst
-        # time slots. A version can be proven worse without this second test only if its
-        # bad calls reach twice what ordinary pauses explain. The factor two is needed
-        # because a breaker ejects the instance after a burst. The good calls that would
-        # have followed are then missing from the counts.
+        # time slots. A proof that the version is worse may skip this second test only
+        # if the version has at least twice as many bad calls as ordinary pauses
+        # explain. The factor two is needed because a breaker ejects the instance after
+        # a burst, so the counts lack the good calls that would have followed.
         if pauses < 1 + is_proof:
             rests.append(_trimmed(found, slots, BURST_SLOTS * is_proof))
         if all(reaches(rest, e_value, margin) for rest in rests):
@@ -348,9 +348,9 @@ def _doubt(series: Series, step_ms: int | None) -> str:
         if calm.calls and (left_out := outliers(groups, most)):
             rest = rest.scaled(others=kept_parts(groups, left_out))
             names.append(name)
-            # Each version gets different routing keys, and by chance some keys fail
-            # more often than others. So a small difference proves the version worse
-            # only if the calls have no routing keys.
+            # Each version gets different routing keys, and by chance some of these fail
+            # more often than others. So if the calls have routing keys, a small
+            # difference cannot prove the version worse.
             is_worse = not keys and reaches(rest, PROOF, measure.margin)
             if is_worse or not _is_close(rest, measure):
                 which = " and ".join(names)
@@ -362,8 +362,8 @@ def _doubt(series: Series, step_ms: int | None) -> str:
 def _doubt_of_speed(step: Series, now_ms: int) -> str:
     """Return why the version may still be slower than the others, or "".
 
-    Reports may include few latencies. So unlike ``_doubt``, this raises a doubt only if
-    the version really has more slow calls.
+    Unlike ``_doubt``, this gives a reason only if the version really has more slow
+    calls, because reports may include too few latencies to rule out a difference.
     """
     if _sum(_warm(step)).calls >= MIN_CALLS_GOOD:
         step = _warm(step)
@@ -387,7 +387,7 @@ def _is_close(found: Evidence, measure: Measure) -> bool:
 
 
 def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
-    """Return the fractions of a step's calls, and of its bad calls, that are judged.
+    """Return the judged fraction of a step's calls, and that of its bad calls.
 
     The calls of one or two routing keys that fail unusually often are left out, because
     such a key may fail at every version. However, a key that fails everywhere would
@@ -410,9 +410,10 @@ def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
 def _exceeds_former(series: Series, step: Series, step_ms: int | None) -> bool:
     """True if the service has many more bad calls than the other versions ever had.
 
-    Some routing keys have gone to this version since the release's first step. This
-    comparison is the only way to see that calls with such a key used to work. So if no
-    earlier calls are known, the failures of a busy key are not excused.
+    Some routing keys have gone to this version ever since the release's first step.
+    Only this comparison can show that calls with such a routing key used to work. If no
+    earlier calls are known, the comparison is impossible, so the failures of a busy
+    routing key are not excused.
     """
     found = _sum(step)
     if step_ms is None or not found.calls:

@@ -22,16 +22,16 @@ from registry.routing.traffic.latencies import (
 )
 from registry.state.catalog.commands import TryCounts, VersionTries
 
-# Take a percentile of the other versions' latencies. A call counts as slow if it takes
-# more than SLOW_FACTOR times that percentile, and also exceeds the percentile by
-# SLOW_MS.
+# A call counts as slow if it takes more than SLOW_FACTOR times a baseline, and also
+# exceeds that baseline by SLOW_MS. The baseline is a percentile of the other versions'
+# latencies.
 SLOW_FACTOR, SLOW_MS = 2.0, 25.0
 # A period gets its own latency limit for slow calls if the period has the latencies of
 # at least this many calls to the other versions.
 MIN_CALLS_LIMIT = 100
 # Each step of a release takes load from the other versions, so they get faster. That
 # would lower the latency limit above which a call counts as slow. To prevent that, the
-# limit from the first step stays in force. But it is capped at RELIEF times the newly
+# limit from the first step stays in force, up to a maximum of RELIEF times the newly
 # computed limit.
 RELIEF = 1.5
 # The length of the time slots by which calls are grouped, to detect short bursts of
@@ -54,13 +54,13 @@ class Measure(NamedTuple):
 
 
 FAILED = Measure(1, "failed", 0.005)
-# The next two measures also count failures as bad calls. So a version is not judged
-# worse for returning 400 where the other versions return 500.
+# The next two measures include the failures among their bad calls. Otherwise a version
+# that returns 400 could be judged worse than versions that return 500.
 GIVEN_UP = Measure(2, "failed or were given up", 0.01)
 REFUSED = Measure(3, "failed or got a 4xx answer", 0.01)
 SLOW = Measure(4, "took longer than {:,.0f} ms", 0.05, 0.9)
-# This measure uses the 30th percentile, because a single slow instance among the other
-# versions can raise their 90th percentile.
+# This measure uses the 30th percentile of the other versions' latencies, because a
+# single slow instance can raise the 90th percentile.
 MOSTLY_SLOW = Measure(5, SLOW.text, 0.4, 0.3)
 OF_RESULTS, OF_SPEED = (FAILED, GIVEN_UP, REFUSED), (SLOW, MOSTLY_SLOW)
 

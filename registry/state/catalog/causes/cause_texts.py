@@ -121,7 +121,7 @@ def with_reason(cause: str, reason: str) -> str:
 
 
 def reported(status: Status, note: str) -> str:
-    """Return the cause of a status that a service has sent with its heartbeat."""
+    """Return the cause for a status that a service sent with its heartbeat."""
     return with_reason(f"{REPORTED}{status.value} by heartbeat", note)[
         :MAX_CAUSE_LENGTH
     ]
@@ -203,7 +203,10 @@ def of_check(beginning: str, result: CheckResult) -> str:
 
 
 def of_machine(name: str, cause: str) -> str:
-    """Return an instance's cause, given the name and the cause of its machine."""
+    """Return the cause for an instance that gets its status from a machine.
+
+    ``name`` and ``cause`` are the machine's.
+    """
     beginning, _, rest = cause.partition(": ")
     if not rest:
         beginning, rest = WAITING, "not probed yet"
@@ -216,7 +219,7 @@ def failed_too_long(check_id: str, after_s: float) -> str:
 
 
 def replaced(address: str, name: str) -> str:
-    """Return the cause for removing an instance whose address ``name`` has taken."""
+    """Return the cause of a removal because service ``name`` took the address."""
     return f"{REPLACED}{address} belongs to {name} now"[:MAX_CAUSE_LENGTH]
 
 
@@ -283,7 +286,7 @@ def lead_ended(address: str, end: LockEnd) -> str:
 
 
 def left_source(sync: str) -> str:
-    """Return the cause for removing a copy that its source no longer has."""
+    """Return the cause for removing a copy whose original has left the source."""
     return f"{LEFT_SOURCE} {sync} no longer has it"
 
 

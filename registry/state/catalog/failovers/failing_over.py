@@ -195,7 +195,7 @@ def _update(
 
 
 def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
-    """End the failover of a service, begin one, or both."""
+    """Begin a service's failover, end it, or switch it to another datacenter."""
     if (former := state.failovers.entries.pop(name, None)) is not None:
         _announce(state, former, former.addresses, when.index)
         if name not in state.services:

@@ -17,10 +17,10 @@ and never stored.
    ``GONE_S`` older than another link's. A link ranks last if it has ended, or has been
    unable to read its source for ``TAKE_OVER_S``. A link keeps its rank even if the
    source has rolled back or retired the versions of all its copies.
-3. No stand-in has the address of one of the service's own instances. Since schema 13,
-   it cannot have an address at which a local instance was lost, or ended during a drain
-   (see ``vacated``). A call to such an address would arrive in this datacenter, not in
-   the other.
+3. No stand-in has the address of one of the service's own instances. Since schema 13, a
+   stand-in also cannot have an address at which a local instance was lost, or at which
+   a drained instance ended (see ``vacated``). A call to such an address would arrive in
+   this datacenter, not in the other.
 4. No stand-in has the tag ``leader``, as the other datacenter has its own elections.
 5. When the stand-ins change, the service's index increases, and listeners get the keys
    of the changed stand-ins.
@@ -158,7 +158,7 @@ class Failover:
         ]
 
     def crowds(self, source: StoredService) -> dict[Key, tuple[Instance, ...]]:
-        """Return the stand-ins of the addresses that have several."""
+        """Return the stand-ins by address, where an address has several."""
         keys = ((self.empty.name, host, port) for _, host, port in source.crowds)
         found = {k: tuple(self.at(source, k)) for k in keys if k in self.addresses}
         return {key: crowd for key, crowd in found.items() if len(crowd) > 1}
@@ -181,8 +181,8 @@ class Failovers(Store):
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Failover] = {}
         self.get = getter(self.entries)
-        # The last report of each link. While this is empty, commands skip all failover
-        # work.
+        # The last report of each datacenter link. While this map is empty, commands
+        # skip all failover work.
         self.records: dict[str, SyncRecord] = {}
         # The links that allow failover, most preferred first. Each entry has the link's
         # datacenter and the patterns of the services that may fail over to it.
@@ -203,7 +203,7 @@ class Failovers(Store):
     def remote_spellings(self, name: str) -> Collection[ServiceName]:
         """Return the remote services (``NAME@DATACENTER``) for a name, ignoring case.
 
-        The result is the index's own set, so the caller must not change it.
+        Do not change the result: it is the set that ``sources`` stores.
         """
         return self.sources.get(name.lower(), ())
 
@@ -231,7 +231,7 @@ class Failovers(Store):
         self.is_relinked |= bool(self.sources) and former != self.links
 
     def load_links(self, syncs: Mapping[str, SyncRecord]) -> None:
-        """Take the links from the syncs of a snapshot."""
+        """Load the datacenter links from the sync records of a snapshot."""
         self.records = {name: one for name, one in syncs.items() if is_remote(name)}
         self.links = _in_order(self.records)
 

@@ -24,8 +24,9 @@ from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free
 
 Address = tuple[str, int]
-# A record has two fields: the log position at which it was added or last renewed (it
-# expires a day later), and whether the instance ended without deregistering.
+# A record has two fields. The first is the log position at which the record was added
+# or last renewed; the record expires a day later. The second is True if the instance
+# ended without deregistering.
 _Record = tuple[int, bool]
 _NONE = frozenset[Address]()
 

@@ -13,7 +13,8 @@ class Drains(Store):
     """The drains by address, and the maintenance mode of single registrations."""
 
     def __init__(self) -> None:
-        # Oldest first. A drain remains even while its address has no instance.
+        # The drains, oldest first. A drain is kept even while its address has no
+        # instance.
         self.entries: OrderedDict[Key, Drain] = OrderedDict()
         self.get = self.entries.get
         # The registrations in maintenance mode. An entry ends with its registration.

@@ -14,8 +14,8 @@ from registry.model import Registration
 # ``NameClaims`` that reserves the tag's DNS name.
 METADATA_BYTES, TAG_BYTES, ANNOTATION_BYTES = 170, 200, 300
 CHECK_BYTES, PROBE_BYTES = 400, 1_100
-# If a registration has at most this many metadata values, it is charged for their
-# memory even if other registrations share them. The same holds for tags.
+# If a registration has at most this many metadata values, their memory counts toward
+# its size even if other registrations share them. The same holds for tags.
 FEW = 4
 
 

@@ -26,9 +26,9 @@ from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.store import Section, Store, free
 from registry.support.names.remote_names import is_among, is_remote
 
-# To find the oldest transition, this many sequence numbers are tried one by one. After
-# that, the dict is asked for its first key, because busy services can leave gaps of
-# millions of numbers.
+# The search for the oldest transition first tries this many sequence numbers one by
+# one. If that fails, it asks the dict for its first key, because busy services can
+# leave gaps of millions of numbers.
 MAX_TRIES = 64
 
 

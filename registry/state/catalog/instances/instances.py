@@ -71,8 +71,8 @@ class Instances(Store):
         self.annotated = Annotated()
         # How many addresses of our own services have a healthy instance.
         self.healthy = 0
-        # Sum of ``size_bytes`` of all leases. It includes the copies that are hidden
-        # because their instance has registered itself (see ``Copies``).
+        # Sum of ``size_bytes`` of all leases. It also includes a sync's hidden copies.
+        # A copy is hidden if its instance has registered itself (see ``Copies``).
         self.bytes = 0
         self.footprint = Footprint()
         # The names of this datacenter's services, and of services that are failed over.

@@ -71,7 +71,7 @@ def end_election(state: State, name: ServiceName, when: When) -> None:
 def _show_own_leader_tags(state: State, name: ServiceName, when: When) -> None:
     """Refresh the instances that put the leader tag into their own registration.
 
-    Readers see that tag on them only while the service has no election.
+    Readers see the tag on those instances only while the service has no election.
     """
     service = state.services.get(name)
     for key in list(service.shown) if service else ():

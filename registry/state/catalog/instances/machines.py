@@ -61,9 +61,10 @@ def names_of(registration: Registration) -> Iterable[str]:
 
 
 def site_of(registration: Registration) -> str:
-    """Return the machine name of a sync's copy, or else the registration's host.
+    """Return the name of the machine or host on which an instance runs.
 
-    A copy without a machine name also gives its host.
+    This is the machine name for a sync's copy that has one, and the host in all other
+    cases.
     """
     is_local = registration.copy is not None and registration.machine
     return registration.machine[0] if is_local else registration.host
@@ -192,9 +193,9 @@ class Machines(Store):
     def verdict(self, registration: Registration, status: Status) -> _Verdict | None:
         """Return the status, cause and time that an instance gets from its machine.
 
-        ``status`` is the instance's own status. A failed instance takes on its
-        machine's status if the machine is in maintenance, but not if the machine has
-        failed too. Returns None if the instance keeps its status.
+        ``status`` is the instance's own status. A machine's maintenance always
+        overrides that status. A machine's failure overrides it only if the instance is
+        healthy. Returns None if the instance keeps its status.
         """
         r = registration
         case = r.machine or r.host, r.name, r.datacenter, status

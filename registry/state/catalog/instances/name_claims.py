@@ -118,11 +118,11 @@ class NameClaims(Store):
         # number of these tags is limited per service. Otherwise a service that keeps
         # changing its tags could evict the claims of other services.
         self._left_tags: dict[str, dict[str, None]] = {}
-        # Tells whether a new claim has an earlier rival. For each claim in ``since``,
-        # this counts every (service, tag) pair that could compete with the claim, even
-        # if no service has claimed that pair. A new claim is then looked up among these
-        # pairs. ``_rivals`` alone is not enough, because it does not find every rival:
-        # given `shop:80` it finds `shop`, but given `shop` it does not find `shop:80`.
+        # An index for checking whether a new claim has an earlier rival. For each claim
+        # in ``since``, it counts every (service, tag) pair that could compete with that
+        # claim, even if no service has claimed the pair. A new claim is then looked up
+        # among these pairs. ``_rivals`` alone would miss some rivals: given `shop:80`
+        # it finds `shop`, but given `shop` it does not find `shop:80`.
         self._contested: Counter[tuple[str, str]] = Counter()
         # Maps a lower-case name to its spellings in ``counts`` that have a capital
         # letter.
@@ -420,9 +420,10 @@ def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
 
 
 def _other_names(copy: Registration) -> set[str]:
-    """Return a remote copy's Eureka names, and its service's name without a port.
+    """Return the other names that a remote copy can be found under.
 
-    A local service that has one of these names can block the copy from that name.
+    These are its Eureka names, and its service's name without the port. A local service
+    that has one of these names can block the copy from that name.
     """
     if not is_remote(copy.name):
         return set()

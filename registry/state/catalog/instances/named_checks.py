@@ -44,7 +44,7 @@ NOT_PROBED = "not probed yet"
 
 
 class MarkedResult(CheckResult, frozen=True, gc=False):
-    """A result that a service reported with the literal text "no report yet".
+    """A check result in which the service itself sent the text "no report yet".
 
     The catalog uses the same text as a placeholder until a check's first report. Since
     schema 12, ``is_own_note`` tells a real report from that placeholder.
@@ -269,7 +269,7 @@ class CheckResults(Store):
         return self.entries.get(ServiceId(service_id), ())
 
     def bodies_of(self, service_id: str) -> Bodies:
-        """Return how the response body begins for each failing check of a registration.
+        """Return the start of the response body of each of the failing checks.
 
         Each pair is the id of a check (empty if it has none) and a text. The text comes
         from the service, so it must never be copied into a cause, an event or a log.

@@ -160,9 +160,10 @@ class GoneList:
     def rename(self, service_id: ServiceId, free_id: ServiceId, position: int) -> None:
         """Move a tombstone to ``free_id``, because a new registration takes its id.
 
-        This is used in place of erasing the tombstone if the new registration's token
-        has no permission for the tombstone's service. The tombstone becomes the newest
-        in the list, so that the list stays sorted by log position.
+        Normally the tombstone would be erased. It is moved instead if the new
+        registration's token has no permission for the tombstone's service. The
+        tombstone becomes the newest in the list, so that the list stays sorted by log
+        position.
         """
         gone = self.entries[service_id]
         pairs = gone.registration.annotations
