@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from math import inf
 
 from registry.http.server import ApiServer
-from registry.node.memory_keeper import resident_bytes, return_free_memory
+from registry.node.allocator import resident_bytes, return_free_memory
 from registry.protocols.frontend import MemoryPool
 from registry.replication.context import ReplicaContext
 

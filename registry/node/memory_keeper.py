@@ -1,16 +1,14 @@
 """Keeps a replica within its memory: measures the process, and applies the budget."""
 
 import asyncio
-import ctypes
-import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from math import inf
-from pathlib import Path
 
 import structlog
 
 from registry.limits.budgets.memory_budget import Figures, MemoryBudget, Worth
+from registry.node.allocator import resident_bytes, return_free_memory
 from registry.node.check_memory import CheckMemory
 from registry.node.quota_guard import QuotaGuard
 from registry.replication.context import ReplicaContext
@@ -27,27 +25,7 @@ TRIM_EACH_S = 10.0
 # below ``quota_guard.RELIEVED_SHARE``.
 BOTH_STATES_SHARE = 0.8
 
-# glibc keeps freed memory instead of releasing it, and Python cannot reuse that memory
-# for its small objects. ``malloc_trim`` returns it to the kernel. Other C libraries
-# return freed memory by themselves.
-_malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-
 log = structlog.get_logger()
-
-
-def return_free_memory() -> None:
-    """Give the C library's free memory back to the kernel."""
-    if _malloc_trim is not None:
-        _malloc_trim(ctypes.c_size_t(0))
-
-
-def resident_bytes() -> int | None:
-    """Return this process's resident memory, or None if /proc cannot be read."""
-    try:
-        pages = int(Path("/proc/self/statm").read_bytes().split()[1])
-    except OSError:
-        return None
-    return pages * os.sysconf("SC_PAGE_SIZE")
 
 
 def lacks_room_for_snapshot(limit_bytes: int) -> bool:

@@ -54,6 +54,7 @@ from registry.limits.budgets.pacer import Pacer
 from registry.limits.quotas.quotas import Quotas
 from registry.model import Status
 from registry.node import (
+    allocator,
     cgroups,
     check_worker,
     garbage,
@@ -187,6 +188,7 @@ async def _start(config: Config, shipper: Shipper | None) -> RegistryNode | None
     # Tune the garbage collector first, because loading the data from disk creates most
     # of our objects.
     garbage.tune()
+    allocator.return_large_blocks_at_once()
     try:
         node = RegistryNode(config, shipper)
         await node.start()
