@@ -37,7 +37,10 @@ from registry.telemetry.sinks import SINKS
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """One setting. ``name`` is its dotted path in the file, and in Config."""
+    """One setting.
+
+    ``name`` is its dotted path, both in the configuration file and in Config.
+    """
 
     name: str
     # The name of the environment variable. Empty if the setting exists only in the
@@ -332,8 +335,8 @@ SETTINGS: tuple[Setting, ...] = (
         "metrics.open_details",
         "SERVICE_REGISTRY_METRICS_OPEN_DETAILS",
         parse_flag,
-        "show healthy services, owners and runbooks in /metrics even without a token;"
-        " needs auth.open_metrics",
+        "with `auth.open_metrics`, /metrics needs no token, so it hides healthy"
+        " services, owners and runbooks; this setting shows them anyway",
     ),
     Setting(
         "tls.cert_file",
@@ -351,8 +354,8 @@ SETTINGS: tuple[Setting, ...] = (
         "tls.client_ca_file",
         "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE",
         parse_path,
-        "certificate authority for client certificates; each client then needs a"
-        " certificate; if tokens are on, a token also suffices",
+        "file of the authority that signs client certificates. If it is set, each"
+        " client needs such a certificate, or a token if tokens are on",
     ),
     Setting(
         "hana.odata_url",
@@ -372,7 +375,8 @@ SETTINGS: tuple[Setting, ...] = (
         parse_path,
         "SAP BTP service key, or folder of a mounted binding or Secret; replaces"
         " hana.username",
-        # Hide the value, as people may paste the key itself in place of the file name.
+        # Hide the value, because people may paste the service key itself in place of
+        # the file name.
         secret=True,
     ),
     Setting("hana.username", "HANA_USERNAME", parse_text, "user name at SAP HANA"),

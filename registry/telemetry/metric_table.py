@@ -367,8 +367,9 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_leases": (GAUGE, "Leases that the leader tracks"),
         "registry_evictions_total": (COUNTER, "Registrations that the leader removed",
             "cause"),
-        "registry_evictions_held": (GAUGE, "1 while evictions are on hold, because"
-            " too many leases expired or too many copies became unreachable at once"),
+        "registry_evictions_held": (GAUGE, "1 while the leader keeps silent instances"
+            " listed (evictions are on hold). It suspects the network, because too"
+            " many leases expired or too many copies became unreachable at once"),
         "registry_leases_silent": (GAUGE, "Instances that stay listed only because"
             " evictions are on hold; excludes drained instances, and services that"
             " expect 0 instances"),
@@ -395,9 +396,10 @@ GROUPS: dict[str, dict[str, Row]] = {
             " could not start"),
         "registry_health_worker_cpu_seconds_total": (COUNTER, "CPU time of workers"),
         "registry_health_worker_memory_bytes": (GAUGE, "Memory of all workers"),
-        "registry_opinions_total": (COUNTER, "Second opinions on checks that failed"
-            " at the leader: given (sent to the leader), agreed (failed again) or"
-            " disagreed (passed)", "result"),
+        "registry_opinions_total": (COUNTER, "Second opinions: other replicas repeat a"
+            " check that failed at the leader. They count each result as given. The"
+            " leader counts it as agreed (failed again) or disagreed (passed)",
+            "result"),
         "registry_partly_reachable": (GAUGE, "Checks that fail at the leader, but"
             " pass at half or more of the replicas that were asked"),
     },

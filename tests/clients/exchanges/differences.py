@@ -101,7 +101,9 @@ DIFFERENCES = {
         ),
         (GATEWAY, refused(400), "path: /a%00", "path: /a%2Fb", "path: /a%5Cb"),
     ],
-    "absolute URL": [(ALL, {">target": "/a?b"}, "path: absolute")],
+    "an absolute URL in the request line": [
+        (ALL, {">target": "/a?b"}, "path: absolute")
+    ],
     "`Host`": [
         (PREFIX, {">host": "{instance}"}, "*"),
         (
@@ -119,7 +121,9 @@ DIFFERENCES = {
             "HTTP/1.0: without Host",
         ),
     ],
-    "a foreign `Origin`": [(PROXY, refused(403), "request header: foreign Origin")],
+    "another site's `Origin`": [
+        (PROXY, refused(403), "request header: foreign Origin")
+    ],
     "added request headers": [
         (
             ENVOY,
@@ -154,7 +158,7 @@ DIFFERENCES = {
         ),
     ],
     "`Expect: 100-continue`": [(ALL, without(">expect"), "1xx: Expect")],
-    "upgrades except WebSocket": [
+    "`Upgrade` to a protocol other than WebSocket": [
         (ALL, without(">upgrade", ">connection"), "upgrade: offer *"),
         (ALL, without("<upgrade"), "upgrade: from Apache*", "upgrade: required"),
     ],
@@ -170,11 +174,13 @@ DIFFERENCES = {
         ),
         (ENVOY, refused(503, tries=1), "retry: 1048577 bytes"),
     ],
-    "the instance hangs up instead": [
+    "the instance disconnects without responding": [
         (PROXY, BAD_RESPONSE, "retry: POST"),
         (ENVOY, refused(503, tries=1), "retry: POST"),
     ],
-    "102, 103 and an unasked 100": [(ALL, without("<interim"), "1xx: 10*")],
+    "statuses 102 and 103, and a 100 without `Expect`": [
+        (ALL, without("<interim"), "1xx: 10*")
+    ],
     "reason phrase": [
         (ENVOY, {"<reason": "OK"}, "status: 200*"),
         (ENVOY, {"<reason": Present()}, "status: 599 *"),
@@ -258,7 +264,7 @@ DIFFERENCES = {
         ),
         (ENVOY, BAD_RESPONSE, "size: 120 headers down", "size: head of 84 KiB down"),
     ],
-    "framing": [
+    "chunking and `Content-Length`": [
         (
             ALL,
             {"<transfer-encoding": "chunked"},
@@ -296,7 +302,7 @@ DIFFERENCES = {
         ),
         (ENVOY, BAD_RESPONSE, "response header: control character"),
     ],
-    "`Host` twice": [
+    "two `Host` headers": [
         (PROXY, refused(400), "request header: Host twice"),
         (SIDECAR, refused(503), "request header: Host twice"),
         (GATEWAY, {">host": joined}, "request header: Host twice"),

@@ -44,9 +44,9 @@ PERMITTED = {
     "no token": set(ROLES),
     "any token": set(ROLES) - {"nobody"},
     "`register`": {"register", "admin"},
-    "`register` for any service": {"other service", "register", "admin"},
+    "`register` for at least one service": {"other service", "register", "admin"},
     "`discover`": {"discover", "discover all", "admin"},
-    "`discover` for any service": {
+    "`discover` for at least one service": {
         "other service",
         "discover",
         "discover all",
