@@ -102,8 +102,8 @@ PROBE_HEADER = "X-Registry-Probe"
 # in a cluster whose upgrade is not finalized.
 FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
 # A value of PROBE_HEADER with this prefix carries the check's ``alias``. Unlike a new
-# field, a header needs no new schema: older replicas simply store the header, and use
-# the instance's address instead of the alias.
+# field, a header needs no new schema: older replicas simply store the header, and probe
+# the check's address without the alias.
 WRITTEN_AS = "written as "
 
 

@@ -28,7 +28,7 @@ class Charges:
 
     @property
     def given(self) -> float:
-        """An upper bound on what this replica's users still hold of the reserve."""
+        """An upper bound on what users still hold of the reserve granted here."""
         return self._settled_sum + self._recent_sum
 
     def add(self, user: str, amount: int) -> None:

@@ -91,8 +91,8 @@ class OwnHosts:
     def _resolve(self, host: str) -> None:
         way = [host]
         found: set[bytes] = set()
-        # The hosts for which no name server has answered. They are outside our DNS
-        # zone.
+        # The hosts that we do not resolve from the catalog, and for which no name
+        # server has answered.
         unknown: list[str] = []
         for name in way:  # The list grows during the loop.
             if (labels := self._zone.own_labels(name)) is not None:

@@ -17,8 +17,8 @@ STEP, REST_S = 200, 0.01
 # A command counts as this many steps of work, because all replicas must write and apply
 # it.
 COMMAND_STEPS = 10
-# Each sleep uses up at most this share of what is left of the job's sleep allowance
-# (``allowance_s``).
+# The sleep after one step uses up at most this share of what is left of the job's sleep
+# allowance (``allowance_s``).
 MAX_SHARE = 0.02
 
 Sleep = Callable[[float], Awaitable[object]]

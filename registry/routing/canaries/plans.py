@@ -269,7 +269,7 @@ class Planner:
         )
 
     def _abandoned(self, version: str) -> set[str]:
-        """Return the canary of another running release, which must be retired.
+        """Return the canary to retire if another version's release is running.
 
         Raises CanaryRefused if that canary still has an instance.
         """
@@ -297,7 +297,7 @@ class Planner:
         return retired - {canary, ANY}
 
     def _has_others_in_use(self, canary: str) -> bool:
-        """False if other shares than the canary's get calls, but have no instances.
+        """False if shares besides the canary's get calls, but none has an instance.
 
         Such a split probably has a typo, such as `V1` for `v1`. A typo must not cause a
         version to be retired.
