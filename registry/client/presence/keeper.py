@@ -236,7 +236,8 @@ class Keeper:
         self._own_host = own_host
         self.is_id_given = is_id_given
         self._rivals = Rivals(asker) if is_id_given else None
-        # The local addresses on which the service was listening at the last check.
+        # The local addresses on which the service was last seen listening. A check that
+        # finds no address leaves this set unchanged.
         self._listening: set[str] = set()
         self.drain_s = drain_s
         self._drain = drain

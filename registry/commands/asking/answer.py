@@ -25,8 +25,7 @@ class JsonAnswer:
     status: int
     # The JSON value, or the beginning of a text that is not JSON.
     body: object
-    # True if the request was retried, so that an earlier try may have taken effect
-    # already.
+    # True if the request was retried, and an earlier try may have taken effect already.
     repeated: bool = False
     # How long the replica has had no contact with a leader; the data may be that stale.
     age_ms: int = 0

@@ -130,7 +130,7 @@ def write_batch(urls: list[str], batch: list[StoredKey]) -> bool:
 
 
 def delete_batch(urls: list[str], batch: list[StoredKey]) -> bool:
-    """Delete a batch atomically. Return False if a key was changed meanwhile."""
+    """Delete a batch atomically. Return False if a key exists with another index."""
     return _transact(urls, "delete-cas", batch) is not None
 
 

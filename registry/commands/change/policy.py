@@ -488,7 +488,7 @@ def _report_shares(urls: list[str], document: Document) -> None:
 
 
 def _warn_of_canary(urls: list[str]) -> None:
-    """Warn if an undo has restored a canary that no command is watching."""
+    """Warn if an undo has restored a canary, because no command is watching it."""
     with suppress(CommandFailed):
         canary = CanaryClient(urls, _name()).read().canary
         if canary is not None and canary.phase == ReleasePhase.RUNNING:
