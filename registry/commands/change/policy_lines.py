@@ -45,7 +45,7 @@ def share_lines(preview: PolicyPreview, *, is_compared: bool) -> Iterator[str]:
 
 
 def undoable(changes: Sequence[ChangeOfPolicy]) -> list[int]:
-    """Return the list positions of the changes that can be undone, newest first."""
+    """Return the list positions of the changes that `undo N` counts, newest first."""
     return [place for place, one in enumerate(changes[:-1]) if not one.is_automatic]
 
 

@@ -94,8 +94,8 @@ class Impact:
     # For each service in ``kept`` that has failed over: the datacenter that now takes
     # its calls.
     failed_over: Mapping[str, str] = field(default_factory=dict)
-    # For each service in ``lost`` whose policy has a failover: the failover service
-    # that now takes its calls.
+    # For each service in ``lost`` whose policy now sends its calls to a failover
+    # service: the name of that failover service.
     sent_to: Mapping[str, str] = field(default_factory=dict)
 
     def with_callers(self, urls: list[str]) -> Impact:

@@ -62,10 +62,7 @@ END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
 class StrictPath(click.Path):
-    """A path option that detects an unset shell variable or a missing volume.
-
-    It refuses a path that suggests one of these mistakes.
-    """
+    """Refuses a path that suggests an unset shell variable or a missing volume."""
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None

@@ -218,7 +218,7 @@ def _is_same_split(one: Policy, other: Policy) -> bool:
 def _has_replaced_shares(
     wanted: Policy, present: StoredPolicy, history: list[PastPolicy]
 ) -> bool:
-    """Guess whether a file's traffic shares were in force before a release began."""
+    """Guess whether a file's shares were in force until a release replaced them."""
     shares, oldest = _shares(wanted), present.policy
     has_later_step = False
     for newer, (oldest, is_automatic) in pairwise(history):

@@ -83,7 +83,7 @@ def check_permissions(urls: list[str], services: list[str]) -> None:
 
 
 def check_instances(urls: list[str], service: str) -> None:
-    """Warn if a service has no instances, because its name may be misspelled."""
+    """Warn if a service has no healthy instance, as its name may be misspelled."""
     if not ask(urls, "GET", path_of("services", service), absent=404).field(
         "instances"
     ):

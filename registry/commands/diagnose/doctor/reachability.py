@@ -82,7 +82,7 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
 
 
 def may_have_leader(state: ClusterState) -> bool:
-    """True if a majority of the replicas is running, but has not responded to us."""
+    """True if a majority of the replicas is running, but we could not query them."""
     silent = sum(replica.status is None for replica in state.replicas)
     return silent - len(not_running(state)) > len(state.replicas) // 2
 

@@ -158,7 +158,7 @@ def _without_healthy(
 
 
 def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
-    """Report healthy services that are blocked, so that callers cannot find them."""
+    """Report healthy services that callers cannot find under a name that is blocked."""
     if names:
         shown = listed([plain(name) for name in names], MAX_NAMED)
         text = f"{shown}: another token's service had the name or a tag's name first"
