@@ -80,7 +80,7 @@ class CheckRenewals:
             self._put(checked)
 
     def failed(self, checked: RunningCheck) -> None:
-        """Record a failed probe, and make up for a renewal that was skipped.
+        """After a failed probe, make up for a renewal that was skipped.
 
         An earlier probe may have passed without renewing the lease. That renewal can
         wait no longer, because there may be no further passed probe before the lease

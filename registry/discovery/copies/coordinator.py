@@ -296,7 +296,7 @@ def _lost_permission(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> 
 
 
 def _other_options(held: SyncReport, standby: SyncReport) -> tuple[str, ...]:
-    """Warn if the standby and holding processes list different failover services."""
+    """Return a warning if standby and holder enable failover for different services."""
     if set(held.failover) == set(standby.failover):
         return ()
     now, then = (", ".join(one.failover) or "no service" for one in (held, standby))

@@ -69,7 +69,7 @@ class Scope(msgspec.Struct, frozen=True):
         return is_own and matches(self.wanted, name) and matches(self.permitted, name)
 
     def denied(self) -> list[str]:
-        """Return the wanted patterns that match no service visible to the reader."""
+        """Return the wanted patterns that overlap none of the permitted patterns."""
         return [one for one in self.wanted if not overlaps(self.permitted, one)]
 
     def digest(self) -> str:

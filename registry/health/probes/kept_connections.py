@@ -46,7 +46,7 @@ class KeptConnections:
         self._tls: dict[Connection, None] = {}
         self._share = 1.0
         self._idle: dict[Peer, list[Connection]] = {}
-        # The first connection to each target gets a different number of uses, from 1 to
+        # The first connection to a target gets a number of uses that varies from 1 to
         # MAX_USES. So targets that were first checked together do not all need a new
         # handshake at the same time.
         self._first_uses = itertools.cycle(range(MAX_USES, 0, -1))

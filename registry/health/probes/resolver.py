@@ -45,8 +45,7 @@ MAX_SLOW_LOOKUPS = 128
 # The most lookups that may be running or queued. Beyond that, a check gets the name's
 # expired answer if there is one, and otherwise fails at once.
 MAX_WAITING = 8192
-# The most DNS lookups that may be running or queued. Beyond that, a check uses the
-# expired DNS answer for its host if there is one, and otherwise fails at once.
+# The maximum number of addresses used per name.
 MAX_ADDRESSES = 16
 LEAST_KEPT_S = 5.0
 MAX_KEPT_S = 60.0
