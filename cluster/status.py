@@ -125,8 +125,8 @@ class Condition:
     # True while the replica is overloaded, so that its clients wait too long. Always
     # False from older versions.
     is_overloaded: bool = False
-    # The names of the read replicas that are connected to this replica, or that have
-    # recently fallen silent.
+    # The names of the read replicas that are connected to the reporting replica, or
+    # that have recently fallen silent.
     readers: tuple[str, ...] = ()
     # The replica's memory limit; 0 while unknown. A member sends it only to read
     # replicas.

@@ -1,8 +1,8 @@
 """Decides whether this replica may vote, campaign, and remain the leader.
 
-- A leader that is stopping, or has a nearly full disk, transfers its leadership. It
-  does not campaign again unless there is no leader for a while. That exception is
-  needed because it may be the only replica with the whole log.
+- A leader that is stopping, or has a nearly full disk, transfers its leadership. A
+  replica in such a state does not campaign, unless there is no leader for a while.
+  That exception is needed because it may be the only replica with the whole log.
 - The same applies to a leader whose disk is much slower than the disks of a majority
   (see `slow_leader`).
 - If its disk hangs, a leader steps down, since each write waits for the leader's disk.

@@ -82,7 +82,7 @@ class SnapshotReceiver:
             if transfer.whole:
                 # The received snapshot is being verified or installed. If a new leader
                 # offers a snapshot meanwhile, that leader sends no appends until we
-                # answer. So remember the offer, and answer it after the install.
+                # answer. So remember the offer, and answer it once this transfer ends.
                 self._also_offered.add((peer, offer.index))
                 return
             if (transfer.peer, transfer.offer) == (peer, offer):

@@ -393,7 +393,7 @@ class Feed:
             await reader.changed.wait()
 
     def _hurry(self, reader: _Reader) -> None:
-        """Send pending entries now, since the read replica's client awaits a write."""
+        """Send pending entries now: a client of the read replica awaits a write."""
         if reader.has_room and 0 < reader.index < self._backlog.last:
             self._send_entries(reader)
 
