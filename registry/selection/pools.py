@@ -320,7 +320,7 @@ class ServicePools:
         return min(MAX_BALANCERS, max(LEAST_BALANCERS, fitting))
 
     def _drop_balancers(self) -> None:
-        # Drop all balancers, including the references that the pools have cached.
+        # Drop all balancers at once, because any of them may still be cached in a pool.
         self._balancers.clear()
         for pool in self._pools.values():
             for side in filter(None, (pool, pool.near, pool.far)):

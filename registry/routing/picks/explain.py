@@ -1,6 +1,6 @@
 """Explains for each instance why it could or could not be picked (`explain=1`).
 
-The explanation uses the same pool as the pick, so it always agrees with the pick.
+The explanation uses the same pool as the pick, so the two agree.
 """
 
 from collections import Counter

@@ -38,7 +38,7 @@ def differing(document: Document) -> Document:
 
 
 def difference(document: Document, usual: Document) -> Document:
-    """Return the fields of ``document`` that have another value in ``usual``."""
+    """Return the fields of ``document`` that are different or missing in ``usual``."""
     differing: Document = {}
     for name, value in document.items():
         other = usual.get(name)

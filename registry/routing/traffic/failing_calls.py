@@ -39,8 +39,8 @@ from registry.state.catalog.commands import CallCounts
 from registry.state.catalog.limits import MAX_CALLERS, MAX_SETBACKS
 from registry.support.bounded_map import BoundedMap
 
-# An outage begins when the share of failed calls reaches BEGIN_SHARE, and ends when it
-# falls below END_SHARE.
+# An outage can begin once the share of failed calls reaches BEGIN_SHARE. It ends when
+# that share falls below END_SHARE.
 BEGIN_SHARE, END_SHARE = 0.9, 0.7
 MIN_DURATION_MS, MIN_ERRORS = 60_000, 10
 # An outage needs one of two things. Either callers other than the worst caller have had

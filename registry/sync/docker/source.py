@@ -272,7 +272,11 @@ class DockerSource(Source):
                         self._refresh(engine, group, one)
 
     async def _inspect(self, engine: Engine, container_id: str) -> None:
-        """Inspect one container in its own task, so a hang delays no other task."""
+        """Inspect one container.
+
+        Each container has its own task, so that a hanging inspection does not delay the
+        other containers.
+        """
         retries = MAX_RETRIES
         while container_id in self._outdated:
             try:

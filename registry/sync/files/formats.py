@@ -348,7 +348,7 @@ class _Yaml:
 
 
 def _json_events(text: str) -> Iterator[yaml.Event]:
-    """Replace PyYAML's parser, which refuses or misreads some valid JSON."""
+    """Parse JSON into YAML events, as PyYAML refuses or misreads some valid JSON."""
     yield yaml.DocumentStartEvent()
     line = 0
     for found in _JSON_TOKEN.finditer(text):
