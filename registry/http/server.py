@@ -129,7 +129,7 @@ class ApiServer:
         self._backlog = Backlog(context.overload, context.clock.now_s)
         self._admin_socket = admin_socket
         self._listener: asyncio.Server | None = None
-        # Listeners on duplicates of the same sockets.
+        # Listeners on duplicates of the same sockets, and the separate IPv4 listener.
         self._more_listeners: list[asyncio.Server] = []
         self._admin_listener: asyncio.Server | None = None
         self._sweep: asyncio.Task[None] | None = None

@@ -10,9 +10,10 @@ one of two tests clears it:
    reporters will soon fail, too.
 2. **Peers.** If the peers' share of bad calls is 10 % or more, the suspect is normally
    cleared. It is sick only if its own share is twice as high, and the difference is
-   unlikely to be chance. So no instance is ejected because of a broken caller, path or
-   dependency. But if one peer works while most fail, the fault does not affect all
-   instances, and this test does not clear the suspect.
+   unlikely to be chance. So a broken caller, path or dependency normally gets no
+   instance ejected (``peers`` has an exception for zones). But if one peer works while
+   most fail, the fault does not affect all instances, and this test does not clear the
+   suspect.
 
 An instance that is its service's elected leader has no peers, and is sick only if most
 of its calls fail. If it is ejected and the next elected leader's calls also fail, that

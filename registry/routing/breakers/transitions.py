@@ -74,7 +74,7 @@ TRANSITIONS = (
         _S.HALF_OPEN, Event.PASSED, _S.CLOSED, "enough trial calls passed"
     ),
     BreakerTransition(
-        _S.HALF_OPEN, Event.FAILED, _S.OPEN, "a trial call failed, or all are slow"
+        _S.HALF_OPEN, Event.FAILED, _S.OPEN, "a trial call failed, or too many are slow"
     ),
     BreakerTransition(
         _S.HALF_OPEN,
@@ -94,9 +94,9 @@ TRANSITIONS = (
         _S.CLOSED,
         "no trial call for 3 rounds; after a first ejection, for 1 round",
     ),
-    BreakerTransition(_S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
-    BreakerTransition(_S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
-    BreakerTransition(_S.MONITOR, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
+    BreakerTransition(_S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode forbids this state"),
+    BreakerTransition(_S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode forbids this state"),
+    BreakerTransition(_S.MONITOR, Event.SWITCHED_OFF, _S.CLOSED, "the mode forbids this state"),
     BreakerTransition(_S.FORCED_OPEN, Event.OVER, _S.CLOSED, "the time limit is over"),
     BreakerTransition(_S.DISABLED, Event.OVER, _S.CLOSED, "the time limit is over"),
     BreakerTransition(None, Event.FORCED_OPEN, _S.FORCED_OPEN, "`force-open`"),
