@@ -4,8 +4,8 @@ It imitates the platform's name, the names that the standard library lacks there
 some rules for files and sockets. The comments name their sources in XNU, the kernel.
 
 It reaches only calls that go through Python, so not the connections of uvloop and gRPC.
-It does not imitate kqueue, the numbers and texts of errors, TCP's buffers and timing,
-the real resolver, or other programs such as bash and openssl.
+It does not imitate kqueue, APFS, the numbers and texts of errors, TCP's buffers and
+timing, the real resolver, or other programs such as bash and openssl.
 """
 
 import _socket
