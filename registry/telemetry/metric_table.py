@@ -32,8 +32,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " copies from other datacenters"),
         "registry_registrations_gone": (GAUGE, "Expired registrations that a heartbeat"
             " would revive"),
-        "registry_registrations_barred": (GAUGE, "Registrations blocked from a name,"
-            " because another token's service had the name first"),
+        "registry_registrations_barred": (GAUGE, "Registrations that lookups of a name"
+            " omit, because another token's service had that name first"),
         "registry_names_reserved": (GAUGE, "Names and tags that stay reserved for a"
             " day after their last registration has ended"),
         "registry_remote_instances": (GAUGE, "Instances copied from other"
@@ -62,18 +62,16 @@ GROUPS: dict[str, dict[str, Row]] = {
             " services that are dismissed or expect 0 instances"),
         "registry_service_down": (GAUGE, "1 for each service that is down; at most 200"
             " series", "service_name"),
-        "registry_service_down_together": (GAUGE, "Size of the largest group of"
-            " services that went down within one minute, if at least 5; shown for"
-            " each service in the group", "service_name"),
+        "registry_service_down_together": (GAUGE, "If 5 or more services went down"
+            " within one minute: their number, shown for each of them. Covers only the"
+            " largest such group", "service_name"),
         "registry_service_was_down": (GAUGE, "1 for three minutes after a service"
             " recovers", "service_name"),
         "registry_service_failed_over": (GAUGE, "1 while a degraded service fails over"
             " to the datacenter `to`", "service_name to"),
         "registry_service_state": (GAUGE, "1 for the current state of a service",
             "service_name state"),
-        "registry_service_problem": (GAUGE, "1 for each problem of a service: crashing,"
-            " lost, unhealthy, missed, unrouted, cut_off, too_few, no_leader,"
-            " calls_fail, worse_version or failed_over",
+        "registry_service_problem": (GAUGE, "1 for each problem of a service",
             "service_name state problem"),
         "registry_service_instances": (GAUGE, "Instances that are listed, unhealthy,"
             " cut_off, starting, drained or lost", "service_name kind"),
@@ -122,44 +120,40 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_dependencies": (GAUGE, "Known pairs of a caller and a service"),
         "registry_lookups_dropped_total": (COUNTER, "Lookups whose caller was not"
             " recorded, because of a limit"),
-        "registry_version_calls_dropped_total": (COUNTER, "Reported calls that may be"
-            " missing from the traffic metrics of versions, because of a limit or a"
-            " Raft election"),
+        "registry_version_calls_dropped_total": (COUNTER, "Reported calls that the"
+            " per-version traffic metrics may have missed, because of a limit or a Raft"
+            " election"),
         "registry_instance_calls_dropped_total": (COUNTER, "Reported calls that may be"
             " missing from the traffic metrics of instances"),
     },
     "Syncs": {
         "registry_syncs": (GAUGE, "Syncs that are current, applied, stale, gone or"
             " expired", "state"),
-        "registry_sync_age_seconds": (GAUGE, "Time since a sync's copies were last"
-            " known to be current; normally at most 5 s. Ignores Kubernetes"
-            " namespaces without copies. Absent after `--once`, or once a container"
-            " or file sync has stopped and all its copies are drained or gone",
-            "sync"),
+        "registry_sync_age_seconds": (GAUGE, "How outdated a sync's copies may be;"
+            " normally at most 5 s. Absent after `--once`, and for a stopped container"
+            " or file sync with no copies in use", "sync"),
         "registry_sync_copies": (GAUGE, "Copies that a sync maintains; a link to the"
             " datacenter `west` is named `@west`", "sync"),
-        "registry_sync_problems": (GAUGE, "Files, containers, Kubernetes Services and"
-            " copies with which a sync has a problem", "sync"),
+        "registry_sync_problems": (GAUGE, "Problems that a sync reports, such as an"
+            " invalid file", "sync"),
     },
     "Shared limits": {
         "registry_limit_used": (GAUGE, "Current use of a shared limit, as a count or in"
             " bytes; it exceeds the maximum while the reserve is used", "limit"),
         "registry_limit_maximum": (GAUGE, "Size of a shared limit, without its reserve",
             "limit"),
-        "registry_limit_filler_ratio": (GAUGE, "Share of a limit's use that belongs"
-            " to `filler`, a name or prefix that may be leaking. Shown once 80% of"
-            " the limit is used and `filler` causes at least a quarter of the recent"
-            " growth (or of the use, if the limit is per replica). Names of keys and"
-            " sessions are shortened, and `auth.open_metrics` hides the name",
-            "limit kind filler"),
+        "registry_limit_filler_ratio": (GAUGE, "A suspected leak: the share of a"
+            " limit's use that belongs to the name or prefix `filler`. Appears if the"
+            " limit is 80% full, and `filler` causes at least a quarter of the growth."
+            " The name may be shortened or hidden", "limit kind filler"),
     },
     "Keys and sessions": {
         "registry_keys": (GAUGE, "Keys in the store"),
         "registry_keys_limit": (GAUGE, "Maximum number of keys"),
         "registry_keys_bytes": (GAUGE, "Size of all keys and values"),
         "registry_keys_limit_bytes": (GAUGE, "Maximum size of all keys and values"),
-        "registry_sessions": (GAUGE, "Sessions, including ended ones in their"
-            " `LockDelay`"),
+        "registry_sessions": (GAUGE, "Sessions; an ended session counts until its"
+            " `LockDelay` is over"),
         "registry_sessions_limit": (GAUGE, "Maximum number of sessions"),
         "registry_sessions_endless": (GAUGE, "Sessions that never expire, as they have"
             " no TTL or check"),
@@ -180,22 +174,21 @@ GROUPS: dict[str, dict[str, Row]] = {
     },
     "Requests": {
         "registry_requests_total": (COUNTER, "API requests", "method route status"),
-        "registry_request_duration_seconds": (HISTOGRAM, "Time to answer a request;"
-            " excludes streams, blocking queries and the delay for batching"
-            " heartbeats", "method route"),
+        "registry_request_duration_seconds": (HISTOGRAM, "Time to answer a request."
+            " Excludes streams, blocking queries, and the time that a heartbeat waits"
+            " to be batched", "method route"),
         "registry_fast_answers_total": (COUNTER, "Requests answered on the fast path,"
             " which skips the web framework"),
-        "registry_fast_duration_seconds": (HISTOGRAM, "Time to answer on the fast path;"
-            " only a sample of the cached responses is timed", "method route"),
+        "registry_fast_duration_seconds": (HISTOGRAM, "Time to answer requests that"
+            " skip the web framework; cached responses are sampled", "method route"),
         "registry_refusals_total": (COUNTER, "Writes answered with an error", "code"),
         "registry_connections_refused_total": (COUNTER, "Connections refused because"
             " too many were open"),
-        "registry_connections_cut_off_total": (COUNTER, "Connections closed because"
-            " the client sent or read nothing, or to admit another user's connection"),
+        "registry_connections_cut_off_total": (COUNTER, "Connections closed because the"
+            " client stopped sending or reading, or to make room for another user"),
         "registry_connections_recycled_total": (COUNTER, "Connections and xDS streams"
-            " closed to rebalance clients, because they were old or the leader was"
-            " busy",
-            "cause"),
+            " closed to spread clients over the replicas. The cause is `age` or"
+            " `load`", "cause"),
         "registry_requests_waiting": (GAUGE, "Requests queued because of overload"),
         "registry_handshakes_waiting": (GAUGE, "TLS connections that wait for their"
             " handshake to begin"),
@@ -253,8 +246,9 @@ GROUPS: dict[str, dict[str, Row]] = {
     "Tokens": {
         "registry_tokens": (GAUGE, "Tokens stored in the cluster; excludes the tokens"
             " file"),
-        "registry_tokens_expiring": (GAUGE, "Tokens in use whose expiry, past or"
-            " future, is within 14 days (at most a third of their lifetime)"),
+        "registry_tokens_expiring": (GAUGE, "Tokens in use that expire within 14 days,"
+            " or expired in the last 14 days. Short-lived tokens get a third of their"
+            " lifetime instead"),
         "registry_token_refusals_total": (COUNTER, "Requests and xDS streams refused"
             " because their token was removed or has expired", "reason"),
     },
@@ -359,22 +353,21 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_snapshot_saved_timestamp_seconds": (GAUGE, "When a backup was last"
             " taken from this replica or a read replica; 0 if none since this replica"
             " started"),
-        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a client"
-            " such as curl last downloaded a backup without confirming that it was"
-            " saved; 0 if none since this replica started"),
+        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a backup was"
+            " last downloaded but not confirmed as saved, as with curl; 0 if never"
+            " since this replica started"),
     },
     "Leases and health checks": {
         "registry_leases": (GAUGE, "Leases that the leader tracks"),
         "registry_evictions_total": (COUNTER, "Registrations that the leader removed",
             "cause"),
-        "registry_evictions_held": (GAUGE, "1 while the leader keeps silent instances"
-            " listed (evictions are on hold). It suspects the network, because too"
-            " many leases expired or too many copies became unreachable at once"),
+        "registry_evictions_held": (GAUGE, "1 while the leader postpones evictions: so"
+            " many instances went silent at once that it suspects the network"),
         "registry_leases_silent": (GAUGE, "Instances that stay listed only because"
             " evictions are on hold; excludes drained instances, and services that"
             " expect 0 instances"),
-        "registry_expiry_postponed_seconds_total": (COUNTER, "Time by which an overload"
-            " postponed the expiry of leases, sessions and locks"),
+        "registry_expiry_postponed_seconds_total": (COUNTER, "Extra time that leases,"
+            " sessions and locks got because the registry was overloaded"),
         "registry_eviction_holds_total": (COUNTER, "Times that evictions were put on"
             " hold"),
         "registry_revivals_total": (COUNTER, "Expired registrations revived by a"
@@ -396,16 +389,15 @@ GROUPS: dict[str, dict[str, Row]] = {
             " could not start"),
         "registry_health_worker_cpu_seconds_total": (COUNTER, "CPU time of workers"),
         "registry_health_worker_memory_bytes": (GAUGE, "Memory of all workers"),
-        "registry_opinions_total": (COUNTER, "Second opinions: other replicas repeat a"
-            " check that failed at the leader. They count each result as given. The"
-            " leader counts it as agreed (failed again) or disagreed (passed)",
-            "result"),
-        "registry_partly_reachable": (GAUGE, "Checks that fail at the leader, but"
-            " pass at half or more of the replicas that were asked"),
+        "registry_opinions_total": (COUNTER, "Failed checks that another replica"
+            " repeated. That replica counts `given`. The leader counts `agreed` if the"
+            " check failed again, and otherwise `disagreed`", "result"),
+        "registry_partly_reachable": (GAUGE, "Checks that fail from the leader, but"
+            " pass from at least half of the replicas that repeated them"),
     },
     "Picks and breakers": {
-        "registry_route_picks_total": (COUNTER, "Picks by `GET /route`; services beyond"
-            " the first 1,000 share one label", "service policy"),
+        "registry_route_picks_total": (COUNTER, "Picks by `GET /route`. After 1,000"
+            " series, further services count as `(others)`", "service policy"),
         "registry_route_no_instance_total": (COUNTER, "Picks that found no instance",
             "reason"),
         "registry_route_panic_picks_total": (COUNTER, "Picks of an ejected instance,"
@@ -429,8 +421,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " breakers evaluated"),
         "registry_outcomes_waiting": (GAUGE, "Instances whose reports are not yet in"
             " the Raft log"),
-        "registry_outcomes_told_total": (COUNTER, "Commands that wrote reported calls"
-            " to the Raft log"),
+        "registry_outcomes_told_total": (COUNTER, "Batches of reports that this replica"
+            " sent to the Raft log"),
         "registry_outcomes_dropped_total": (COUNTER, "Reports lost because too many"
             " were waiting"),
         "registry_report_lag_seconds": (GAUGE, "Time that the latest reported failures"
