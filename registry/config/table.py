@@ -156,8 +156,8 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.keep_body_from",
         "HEALTH_CHECK_KEEP_BODY_FROM",
         networks(or_none=True),
-        "keep the start of a failed check's response if it comes from these networks,"
-        " or from the machine that registered the check",
+        "networks whose error pages are shown when a check fails; the machine that"
+        " registered the check needs no entry",
     ),
     Setting(
         "health_check.tls_verify",
@@ -175,16 +175,15 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.workers",
         "HEALTH_CHECK_WORKERS",
         parse_workers,
-        "how many extra processes run the leader's checks, if memory allows; `auto`"
-        " decides by load and cores",
+        "how many worker processes run the leader's health checks; `auto` decides by"
+        " load and cores. Fewer start if memory is short",
     ),
     Setting(
         "registration.exclusive_address",
         "SERVICE_REGISTRY_EXCLUSIVE_ADDRESS",
         one_of("warn", "replace"),
-        "when a second service registers at an address: warn, or replace the first"
-        ' service; with tokens, replacing needs `register = ["*"]` or ServiceAccount'
-        " logins",
+        "what happens if a second service registers at an address: `warn` keeps"
+        " both, and `replace` can remove the first",
     ),
     Setting(
         "consul.datacenter",
@@ -259,7 +258,8 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.raft_bind",
         "SERVICE_REGISTRY_RAFT_BIND",
         address(is_own=True),
-        "where this replica listens for peers; default: its port in cluster.peers",
+        "where this replica listens for other replicas; by default, on the port of"
+        " its own entry in cluster.peers",
     ),
     Setting(
         "cluster.advertise",
@@ -278,8 +278,8 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.raft_tls_cert_file",
         "SERVICE_REGISTRY_RAFT_TLS_CERT_FILE",
         parse_path,
-        "this replica's certificate for Raft connections; used in preference to the"
-        " Raft key",
+        "this replica's certificate for Raft connections. If a Raft key is also set,"
+        " TLS is tried first",
     ),
     Setting(
         "cluster.raft_tls_key_file",
@@ -304,7 +304,8 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.single",
         "SERVICE_REGISTRY_SINGLE",
         parse_flag,
-        "allow running without peers, even in Kubernetes or if cluster.node_id is set",
+        "confirms that you want only one replica. Without peers, it is required in"
+        " Kubernetes, or if you set cluster.node_id",
     ),
     Setting(
         "cluster.read_replica",
@@ -329,14 +330,15 @@ SETTINGS: tuple[Setting, ...] = (
         "metrics.max_services",
         "SERVICE_REGISTRY_METRICS_MAX_SERVICES",
         count(min_count=0, max_count=10_000),
-        "how many services get their own metrics, in addition to those that are down",
+        "how many services get their own metrics; services that are down are exempt"
+        " from this limit",
     ),
     Setting(
         "metrics.open_details",
         "SERVICE_REGISTRY_METRICS_OPEN_DETAILS",
         parse_flag,
-        "with `auth.open_metrics`, /metrics needs no token, so it hides healthy"
-        " services, owners and runbooks; this setting shows them anyway",
+        "show healthy services, owners and runbooks in /metrics, even if"
+        " `auth.open_metrics` makes it public",
     ),
     Setting(
         "tls.cert_file",
@@ -354,8 +356,8 @@ SETTINGS: tuple[Setting, ...] = (
         "tls.client_ca_file",
         "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE",
         parse_path,
-        "file of the authority that signs client certificates. If it is set, each"
-        " client needs such a certificate, or a token if tokens are on",
+        "the authority that signs client certificates; makes them mandatory. If"
+        " tokens are on, an HTTP client may send a token instead",
     ),
     Setting(
         "hana.odata_url",
@@ -367,14 +369,14 @@ SETTINGS: tuple[Setting, ...] = (
         "hana.transport",
         "HANA_TRANSPORT",
         one_of("auto", *SINKS, "off"),
-        f"{', '.join(SINKS)} or off; auto chooses by hana.odata_url",
+        f"how logs are sent: {', '.join(SINKS)} or off; auto picks what fits"
+        " hana.odata_url",
     ),
     Setting(
         "hana.service_key_file",
         "HANA_SERVICE_KEY_FILE",
         parse_path,
-        "SAP BTP service key, or folder of a mounted binding or Secret; replaces"
-        " hana.username",
+        "file or folder with an SAP BTP service key; use it instead of hana.username",
         # Hide the value, because people may paste the service key itself in place of
         # the file name.
         secret=True,
