@@ -159,7 +159,7 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 	@touch $@
 
 # A test whose program is missing is skipped; with CI=true it fails.
-test-clients: $(VENV)/.installed-dev install-clients install-slow-clients
+test-clients: $(VENV)/.installed-dev install-clients install-slow-clients install-hana
 	$(PYTEST) -m clients $(ARGS)
 
 test-release: $(VENV)/.installed-dev install-docs install-hana install-podman install-release-tools
