@@ -144,8 +144,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             "limit"),
         "registry_limit_filler_ratio": (GAUGE, "A suspected leak: the share of a"
             " limit's use that belongs to the name or prefix `filler`. Appears if the"
-            " limit is 80% full, and `filler` causes at least a quarter of the growth."
-            " The name may be shortened or hidden", "limit kind filler"),
+            " limit is 80% full, and `filler` causes at least a quarter of the growth"
+            " (for a limit of one replica: of the use). The name may be shortened, or"
+            " hidden by `auth.open_metrics`", "limit kind filler"),
     },
     "Keys and sessions": {
         "registry_keys": (GAUGE, "Keys in the store"),
