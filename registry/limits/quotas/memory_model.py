@@ -28,7 +28,7 @@ PAST_BYTES = {
     Past.ENDED: 750,
     Past.HISTORY: 400,
     Past.CLAIMS: 450,
-    Past.VACATED: 450,
+    Past.VACATED: 650,  # It stands in three tables. Other records pay for its name.
     Past.OUTAGES: 450,
     Past.SETBACKS: 400,
     Past.CALLERS: 700,

@@ -1,6 +1,7 @@
 """The estimate against what Python allocates. The soaks measure real replicas."""
 
 import gc
+import sys
 import tracemalloc
 
 import msgspec
@@ -9,7 +10,8 @@ import pytest
 from registry.limits.quotas import memory_model as model
 from registry.node.memory import room_for_keys_pct
 from registry.replication.state_machine import ReplicatedCatalog
-from registry.state.catalog.commands import SCHEMA, Register, SetPolicy
+from registry.state.catalog.commands import SCHEMA, Past, Register, SetPolicy
+from registry.state.catalog.failovers.vacated import VacatedAddresses
 from registry.state.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.state.keys.commands import OpenSession
 from registry.state.keys.limits import KEY_LIMITS
@@ -93,3 +95,18 @@ def test_a_full_store_fits_beside_20_000_checked_instances_and_100_000_sessions(
     used = keys + instances + 100_000 * model.SESSION_BYTES
 
     assert used < model.quota_bytes(limit_bytes)
+
+
+def test_the_estimate_covers_a_vacated_address():
+    names = [sys.intern(f"service-{n}") for n in range(5_000)]
+    vacated = VacatedAddresses(len(names))
+
+    gc.collect()
+    tracemalloc.start()
+    for n, name in enumerate(names):
+        vacated.add((name, f"10.0.{n >> 8}.{n & 255}", 80), 1_000 + n, is_lost=True)
+        vacated.changed.clear()
+    allocated, _ = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+
+    assert allocated / len(names) < model.PAST_BYTES[Past.VACATED]
