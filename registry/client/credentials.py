@@ -1,6 +1,7 @@
 """Finds the client's token, and decides which replicas get it.
 
-This module does not import aiohttp, as the command line uses it for every request.
+The command line needs this module for every request that it sends, so the module does
+not import aiohttp.
 """
 
 import os
@@ -20,7 +21,8 @@ from registry.support.wording.redaction import redact_path
 # The most bytes that are read from a token file. Such a file holds only one token and
 # white space, so a larger file is not a token file.
 MAX_FILE_BYTES = 16 * 1024
-# How long a token file may still hold its expired secret before the new secret arrives.
+# When a token's secret is rotated, the new secret may reach the token file only after
+# the old one has expired. This is how long the client waits for the new secret.
 NEW_SECRET_S = 10.0
 TOKEN_SETTING = "SERVICE_REGISTRY_TOKEN"
 FILE_SETTING = "SERVICE_REGISTRY_TOKEN_FILE"
@@ -81,7 +83,11 @@ def authorization(token: str = "") -> dict[str, str]:
 
 
 def is_from_descriptor() -> bool:
-    """True if the token file is a descriptor, which other processes cannot open."""
+    """True if the token "file" is one of this process's file descriptors.
+
+    Examples are ``/dev/stdin`` and ``/dev/fd/63``. Other processes cannot read the
+    token through such a path.
+    """
     file = file_options.given(FILE_SETTING) or os.environ.get(FILE_SETTING, "")
     return file_name(file).startswith((_STDIN, *_DESCRIPTORS))
 
@@ -136,7 +142,7 @@ class Authorization:
 
     @property
     def has_token(self) -> bool:
-        """True if a token was configured at the last check, or a login is saved."""
+        """True if the client has found a token, or has a saved login."""
         return bool(self._last or self._saved_login)
 
     @property
@@ -164,11 +170,17 @@ class Authorization:
 
 
 class Rotation:
-    """A grace period in which a refused request is retried while its token is rotated.
+    """Decides whether to retry a request whose token was refused.
 
-    A replica refuses a blocking request as soon as that request's secret expires, even
-    if the token file already has the next secret. Also, the next secret may reach the
-    file a little after the old secret has expired. In both cases a retry can succeed.
+    A token can be rotated: it gets a new secret, and the old secret expires. Two things
+    can then cause a refusal:
+
+    - A blocking request still carries the old secret. The replica refuses the request
+      as soon as that secret expires, even if the token file already has the new one.
+    - The new secret reaches the token file a little after the old one has expired.
+
+    In both cases a retry can succeed, so refused requests are retried for a short grace
+    period.
     """
 
     def __init__(self) -> None:
@@ -238,7 +250,9 @@ def _text(name: str, setting: str) -> str:
             return decode(_piped(name))
         with Path(name).open("rb") as file:
             return decode(file.read(MAX_FILE_BYTES))
-    except ValueError as error:  # The error names a position, but quotes no content.
+    except ValueError as error:
+        # It is safe to show this error: it names a position in the file, but quotes
+        # none of the file's content.
         raise ValueError(f"{setting}: {name}: {error}") from None
     except OSError as error:
         raise ValueError(
@@ -248,9 +262,11 @@ def _text(name: str, setting: str) -> str:
 
 @lru_cache(1)
 def _standard_input() -> bytes:
-    """Read standard input only once, and through its descriptor.
+    """Return the content of standard input.
 
-    A pipe is empty after the first read, and ``/dev/stdin`` may belong to another user.
+    The result is cached, because a pipe is empty after the first read. We read
+    descriptor 0 instead of opening ``/dev/stdin``, because that file may belong to
+    another user.
     """
     with open(0, "rb", closefd=False) as file:
         return file.read(MAX_FILE_BYTES)
@@ -271,7 +287,10 @@ def _piped(name: str) -> bytes:
 
 
 def _header(text: str, where: str) -> dict[str, str]:
-    """Build the header. Errors never quote ``text``, because they end up in logs."""
+    """Return the Authorization header for the token in ``text``.
+
+    The error messages never quote ``text``, because errors end up in logs.
+    """
     words = text.split()
     if len(words) == 2 and words[0].lower().rstrip(":") == "bearer":
         del words[0]

@@ -20,10 +20,11 @@ _PLACEHOLDER = re.compile(r"(\{\w*\}|(?<![^/=])%(?:\(\w+\))?[sd](?![^/?&]))")
 if TYPE_CHECKING or hasattr(msgspec, "StructMeta"):
 
     class _AcceptsScheme(msgspec.StructMeta):
-        """Lets the constructor take ``scheme`` for the field ``_scheme``.
+        """Lets ``Instance(scheme=...)`` set the private field ``_scheme``.
 
-        This needs a metaclass: a struct cannot define ``__init__``, and a second field
-        would appear in the JSON.
+        This needs a metaclass, because the two simpler ways do not work. A msgspec
+        struct cannot define ``__init__``. And if we added a field ``scheme`` next to
+        ``_scheme``, that extra field would appear in the JSON.
         """
 
         def __call__(self, *args: Any, **fields: Any) -> Any:
@@ -58,25 +59,27 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True, metaclass=_AcceptsSche
     metadata: dict[str, MetadataValue] = {}
     health_endpoint: str = ""
     registered_at: str = ""
-    # Empty for instances from a view (``watch``), because the registry does not push
-    # heartbeats.
+    # The time of the last heartbeat. It is empty if the instance comes from a view (see
+    # ``watch``), because the registry sends no event for a heartbeat.
     last_heartbeat: str = ""
     # Why the instance has this status; empty for instances from a view (``watch``).
     cause: str = ""
     # The linked (federated) datacenter in which the instance runs; empty if it is
     # local.
     datacenter: str = ""
-    # True if the instance's datacenter has rolled back or retired the instance's
-    # version.
+    # True if the instance runs a version that its own datacenter has taken out of use,
+    # by rolling that version back or by retiring it.
     held_back: bool = False
-    # The scheme as the replica reports it; empty if the other fields imply it. Read the
-    # property ``scheme`` instead.
+    # The URL scheme that the replica has sent for this instance. It is empty if the
+    # port, metadata and health endpoint already imply that scheme. So do not read this
+    # field; read the property ``scheme``, which always has a value.
     _scheme: str = msgspec.field(default="", name="scheme")
 
     def __post_init__(self) -> None:
-        # Clear ``_scheme`` if the other fields imply the same scheme. Otherwise equal
-        # instances could compare as different, and replacing an instance's port would
-        # keep the old port's scheme.
+        # Keep ``_scheme`` empty if the other fields imply the same scheme. This has two
+        # reasons. Two equal instances must compare as equal, even if only one was given
+        # its scheme. And a copy of the instance with another port must not keep the
+        # scheme of the old port.
         said = self._scheme
         if said and said == scheme_at(self.port, self.metadata, self.health_endpoint):
             msgspec.structs.force_setattr(self, "_scheme", "")

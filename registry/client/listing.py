@@ -12,9 +12,9 @@ from registry.selection.defaults import USUAL, Defaults
 from registry.state.catalog.policies.policy import DEFAULT, BreakerSettings, Policy
 from registry.support.names.leader_tag import without_leader_tag
 
-# The instance fields that a view keeps. It drops the other fields because events lack
-# them: an instance list that was read from the registry must equal one that was built
-# from events.
+# The fields of ``Instance`` that the client keeps for a watched service. An instance
+# list must be the same whether it was read from the registry or built from events.
+# Events lack ``last_heartbeat`` and ``cause``, so the client drops these two fields.
 _LASTING = [
     n for n in Instance.__struct_fields__ if n not in ("last_heartbeat", "cause")
 ]
@@ -42,7 +42,11 @@ class Entry(msgspec.Struct, frozen=True):
 
     @property
     def is_on_trial(self) -> bool:
-        """True if the instance would get calls, but its breaker is half-open."""
+        """True if the instance is ready for a trial call.
+
+        That means that it is healthy and has a weight above 0, and that its breaker is
+        half-open.
+        """
         is_ready = self.instance.status == Status.HEALTHY and self.instance.weight > 0
         return is_ready and self.breaker == BreakerState.HALF_OPEN
 
@@ -76,10 +80,14 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
     # Maps each instance in slow start to the milliseconds since it became available.
     starting: dict[str, float] = {}
     vacated: frozenset[tuple[str, int]] = frozenset()
-    # The following policy fields are sent outside ``policy``, and ``whole`` merges them
-    # into the policy. ``breaker`` says only which HTTP statuses count as errors, and
-    # which are ignored. ``breaker_settings`` has all settings of the breakers. Replicas
-    # before 0.6.0 do not send ``breaker_settings``, ``timeout_ms`` or ``explicit``.
+    # The four fields below belong to the policy, but the replica sends them next to
+    # ``policy`` instead of inside it. The method ``whole`` merges them into the policy.
+    #
+    # Two of them describe the circuit breakers. ``breaker_settings`` has all their
+    # settings. ``breaker`` says only which HTTP statuses count as errors, and which are
+    # ignored.
+    #
+    # Replicas before 0.6.0 send only ``breaker``, and not the other three fields.
     breaker: BreakerSettings = DEFAULT.breaker
     breaker_settings: BreakerSettings | None = None
     timeout_ms: int = 0
@@ -135,14 +143,15 @@ class Routing(msgspec.Struct, frozen=True):
     # The time (on the monotonic clock) at which each instance became available, by
     # ``host:port``. An instance's slow start is measured from that time.
     since_s: Mapping[str, float] = {}
-    # The addresses at which an instance of this service was lost or a drained instance
-    # has ended. A failover must not send calls to these addresses; see
-    # ``selection.destinations``.
+    # The addresses that this service has vacated: an instance there was lost, or ended
+    # while it was drained. Another datacenter may use the same private address, but a
+    # call to it would arrive in this datacenter. So a failover must not send calls to
+    # these addresses; see ``selection.destinations``.
     vacated: frozenset[tuple[str, int]] = frozenset()
 
     @classmethod
     def of(cls, instances: Iterable[Instance], policy: Policy = DEFAULT) -> Self:
-        """Return the routing of a service whose instances are all listed."""
+        """Build a Routing from these instances, treating all of them as listed."""
         return cls(policy, [Entry(instance) for instance in instances])
 
 

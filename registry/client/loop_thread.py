@@ -36,13 +36,16 @@ _log = logging.getLogger("registry.client")
 
 
 class LoopThread:
-    """Runs coroutines for threads that wait for them.
+    """Runs an event loop in its own thread, for the blocking clients.
+
+    Other threads give the loop a coroutine, and wait for the result.
 
     Invariant: the thread runs while there are ``_clients``, unless it is paused.
     """
 
     def __init__(self, *, may_pause: bool = True) -> None:
-        # Held while a client starts, so that concurrent first calls start it only once.
+        # A blocking client holds this lock while it starts. So if several threads make
+        # their first call at the same time, the client starts only once.
         self.starting = threading.Lock()
         self._lock = threading.Lock()
         self._clients: set[AsyncRegistry] = set()
@@ -154,11 +157,11 @@ class LoopThread:
 
 
 shared = PerProcess(LoopThread)
-# Under uWSGI, a child process normally sends a registration's heartbeats; see
-# ``Deputy``. If that process cannot start, this loop thread sends them instead. The
-# thread therefore cannot be paused while uWSGI forks. That is rarely a problem: the
-# thread is idle between heartbeats, so a fork seldom happens while the thread is
-# working.
+# A second loop thread, which is not paused when uWSGI may fork. It is a fallback: under
+# uWSGI, a child process normally sends a registration's heartbeats (see ``Deputy``). If
+# that process cannot start, this thread sends the heartbeats, and so it must keep
+# running. That is rarely a problem: the thread is idle between heartbeats, so a fork
+# seldom happens while the thread is working.
 never_paused = PerProcess(lambda: LoopThread(may_pause=False))
 atexit.register(lambda: shared().end())
 atexit.register(lambda: never_paused().end())

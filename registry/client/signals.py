@@ -142,7 +142,9 @@ class Departures:
             self._before = before
             try:
                 signal.signal(signal.SIGTERM, self._handle)
-            except ValueError:  # Some web servers run programs in subinterpreters.
+            except ValueError:
+                # Python allows no signal handlers in a subinterpreter, and some web
+                # servers run programs in one.
                 return False
         return True
 
@@ -225,8 +227,10 @@ class Departures:
         if callable(self._before):
             self._before(number, frame)
         elif self._before is signal.SIG_DFL:
-            # Reset the handler to the default first. Otherwise, if another handler has
-            # called our handler, the two would call each other forever.
+            # The program had no handler before ours, so send SIGTERM again to end the
+            # process. First restore the default action. Another handler may have been
+            # installed after ours and may have called ours. It would otherwise get the
+            # new signal and call ours again, forever.
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
             _terminate()
             # The default action of SIGTERM does not end the process with pid 1, and

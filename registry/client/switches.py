@@ -1,6 +1,7 @@
 """Reads the environment variables that turn features of the library off.
 
-This module imports neither ssl nor asyncio, as gunicorn's master uses it.
+This module must not import ssl or asyncio. gunicorn's master process imports this
+module, and gevent's workers patch ssl and asyncio only later.
 """
 
 import os

@@ -40,9 +40,10 @@ def warns_unless_entered[**P, T](method: Callable[P, T]) -> Callable[P, T]:
 
 
 class Reminder:
-    """Logs ``text`` unless ``entered`` is called in time.
+    """Warns if a program never enters a context manager that it has created.
 
-    Each ``with`` block has its own Reminder.
+    Each such context manager has its own Reminder. The Reminder logs ``text`` unless
+    its method ``entered`` is called in time.
     """
 
     def __init__(self, text: str, *, depth: int) -> None:

@@ -18,7 +18,9 @@ def may_fork() -> bool:
     server = _server()
     if server is None or server.worker_id():
         return False
-    # Without a master, the first process forks the others and then becomes a worker.
+    # The master process is the one that forks. If uWSGI runs without a master, its
+    # first process forks the workers, and only then becomes a worker itself. This
+    # process is not a worker yet, so it may still fork.
     return os.getpid() == server.masterpid() or not server.masterpid()
 
 

@@ -43,7 +43,9 @@ class UrlName:
     # True if the name ends in a colon and digits, such as ``:8080``. That ending may be
     # a port, or a part of the name.
     has_port: bool = field(default=False, repr=False)
-    # Tags do not change which service is meant, so cache lookups ignore them.
+    # The tags that follow the name in the URL. They do not change which service is
+    # meant. So they are left out of comparisons, and names that differ only in their
+    # tags share one cache entry.
     tags: tuple[str, ...] = field(default=(), repr=False, compare=False)
     # Advice for the error message if there is no such service.
     hint: str = field(default="", repr=False, compare=False)
@@ -93,9 +95,11 @@ def check_name(name: str) -> None:
 
 
 def _tag_in(option: str) -> str:
-    """Parse ``tag=TAG``. A trailing ``:8080`` is part of the tag, not a port.
+    """Parse ``tag=TAG``, and return the tag.
 
-    Removing it as a port would select a different tag.
+    If the text ends in something like ``:8080``, that ending is part of the tag. We
+    must not strip it as if it were a port, because the URL would then select a
+    different tag.
     """
     name, _, tag = option.partition("=")
     if name.lower() != "tag" or not tag:

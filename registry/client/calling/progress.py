@@ -5,8 +5,9 @@ from collections.abc import Callable, Iterable, Iterator
 
 from registry.client.picking.call_state import CallState
 
-# HTTP libraries apply their timeout to a write as a whole, so writes are split into
-# pieces of at most this size.
+# An upload is written in pieces of at most this size. HTTP libraries apply their
+# timeout to each write as a whole, so one large write could time out although it is
+# making progress.
 PIECE_BYTES = 64 * 1024
 
 

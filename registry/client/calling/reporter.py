@@ -50,13 +50,13 @@ from registry.selection.results import FIRST_ERROR_STATUS, Meaning, key_hash_of
 from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import NO_INSTANCE
 
-# A report is due SUCCESS_S after the first unreported call, or FAILURE_S after a call
-# to an instance has failed.
+# How soon a failed call to an instance is reported. Without a failure, the next report
+# is due later: SUCCESS_S after the first call that has not been reported yet.
 FAILURE_S = 0.25
-# An event about a service makes all callers stop deferring their reports on that
-# service at the same moment. So each caller delays its report by a random time of up to
-# SPREAD_S. Even with the delay of the event stream, the report is then sent within
-# SUCCESS_S.
+# The longest random delay of a report after an event about a service. Such an event
+# makes all callers stop postponing their reports on that service, so without the delay
+# they would all report at the same moment. SPREAD_S is short enough that the report is
+# still sent within SUCCESS_S, even if we add the delay of the event stream.
 SPREAD_S = 3.0
 # The response to a report can offer a deferral: permission to delay further reports on
 # a service. The responding replica may lag this far behind the replica that sends the
@@ -76,11 +76,13 @@ MAX_ENTRIES, MAX_BODY_BYTES = 1_000, 128 * 1024
 # many instances (up to MAX_INSTANCES), each instance gets fewer samples, so that the
 # total stays within MAX_SAMPLES.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
-# In a deferred report, all instances of a service together get only DEFERRED_SAMPLES
-# latency samples, because each sample costs the busy replica CPU time. The limit per
-# instance is never below MIN_SAMPLE, however.
+# The limits on latency samples in a report that was deferred (postponed because the
+# replica is busy). Each sample costs that replica CPU time, so all instances of a
+# service share only DEFERRED_SAMPLES samples. But each instance may have at least
+# MIN_SAMPLE samples.
 MIN_SAMPLE, DEFERRED_SAMPLES = 4, 100
-# The registry refuses a report that contains a longer latency.
+# The longest latency that a report may contain. The registry refuses a report with a
+# longer one.
 MAX_LATENCY_S = 86_400.0
 # Maps each failed outcome to the field of the report that counts it. An outcome that is
 # not listed here does not count against the instance.
@@ -95,7 +97,8 @@ _FIELDS = {
 }
 # Outcomes that are neither successes nor failures, but are still reported.
 _NEUTRAL = (IGNORED, GIVEN_UP, WAITING, UNJUDGED)
-# The (start, end) times for a service without a deferral: an empty interval.
+# The start and end time to use for a service whose reports are not being postponed. No
+# time lies between these two values.
 _PROMPT = inf, -inf
 # Timeout for the last report, when the client closes. It is long enough to try a second
 # replica after one connect timeout.
@@ -116,7 +119,10 @@ def name_of(instance: Instance) -> str:
 
 
 class FirstTry(msgspec.Struct, gc=False):
-    """The first try of a call. Only first tries count when versions are compared."""
+    """The result of a call's first try, as opposed to a retry.
+
+    When the registry compares the versions of a service, it counts only first tries.
+    """
 
     meaning: Meaning
     key_hash: int = 0
@@ -124,9 +130,10 @@ class FirstTry(msgspec.Struct, gc=False):
 
 
 class FirstTries(msgspec.Struct, omit_defaults=True):
-    """Counts first tries (not retries) whose routing keys have the same hash.
+    """The counts of first tries, in the format that ``POST /report`` expects.
 
-    This is the format of ``POST /report``.
+    A first try is a try that is not a retry. One object counts the first tries whose
+    routing keys have the same hash.
     """
 
     calls: int
@@ -201,16 +208,17 @@ class _InstanceCounts:
     """
 
     before: Counts
-    # ``key`` is the routing key if all calls had the same one, and otherwise empty.
-    # ``since_key`` follows the same rule, but only for the failures since the last
-    # success.
+    # ``key`` is the routing key that all these calls share; it is empty if their
+    # routing keys differ. ``since_key``, below, is the routing key that the failures
+    # since the last success share; it is also empty if they differ.
     key: str
-    # ``deferred_s``: the start time of the deferral that delays these calls, if any.
-    # ``passed_s``: the time of the last successful call.
+    # ``deferred_s`` is when the client began to postpone the report of these calls, or
+    # infinity if it has not postponed it. ``passed_s`` is when the last successful call
+    # ended.
     deferred_s: float = inf
     passed_s: float = inf
-    # True if these calls may be deferred: all of them were fast successes, and the
-    # previous report included this instance.
+    # True if the report of these calls may be postponed. That requires two things: all
+    # the calls were fast successes, and the previous report included this instance.
     may_wait: bool = False
     since_key: str = ""
     since: Counts | None = None
@@ -284,10 +292,11 @@ class Tally:
         self._reported: set[tuple[str, str]] = set()
         # When the deferral of each service began, and when it ends.
         self._deferred: dict[str, tuple[float, float]] = {}
-        # A random time offset for this client. A deferral (a period in which the
-        # reports on a service are delayed) ends at this offset plus a multiple of its
-        # length. So the deferrals of one client end together and share a report, while
-        # the reports of different clients are spread out.
+        # A random time offset that decides when this client's deferrals end. A deferral
+        # is a period in which the reports on a service are postponed. With an offset of
+        # 7 s, for example, deferrals of 20 s end at the times 7 s, 27 s, 47 s and so
+        # on. So one client's deferrals end together, and can share a report. Other
+        # clients have other offsets, so their reports are spread out.
         self._phase_s: float | None = None
         # The number of calls that were not counted because of MAX_WAITING_INSTANCES.
         self.dropped = 0
@@ -378,8 +387,9 @@ class Tally:
         if self._phase_s is None:
             self._phase_s = _random.random() * DEFER_S
         ends_s = now_s + for_s - (now_s - self._phase_s) % for_s
-        # More calls may have ended while the last report was in flight. Start to defer
-        # this service's reports only if all of those calls may be deferred.
+        # More calls to this service may have ended while the last report was on its way
+        # to the replica. Postpone the service's reports only if none of those new calls
+        # needs to be reported at the usual time.
         waiting = [e for key, e in self._entries.copy().items() if key[0] == service]
         if all(entry.may_wait for entry in waiting):
             self._deferred[service] = now_s, ends_s
@@ -387,7 +397,10 @@ class Tally:
                 entry.deferred_s = min(entry.deferred_s, now_s)
 
     def hurry(self, services: Iterable[str], now_s: float) -> bool:
-        """Stop deferring these services' reports; True if the report is due earlier."""
+        """Stop postponing the reports on these services.
+
+        Return True if the next report is now due earlier than it was before.
+        """
         ended = {name for name in services if self._deferred.pop(name, None)}
         has_calls = ended and any(name in ended for name, _ in list(self._entries))
         return bool(has_calls) and self._is_sooner(now_s + _random.random() * SPREAD_S)
@@ -425,9 +438,11 @@ class Reporter:
 
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
-        # A function that returns True if the client gets a service's events from an
-        # event stream. Reports may be deferred only for such a service, because each of
-        # its events calls ``hurry``, which ends the deferral.
+        # A function that takes a service's name, and returns True if the client gets
+        # that service's changes from an event stream. The client may postpone its
+        # reports only for such a service. The reason is that a change of the service
+        # must end the postponement, and it is the stream's events that do this, by
+        # calling ``hurry``.
         self.is_followed: Callable[[str], bool] = lambda _: False
         self._hurried_s = BoundedMap[str, float](MAX_WAITING_INSTANCES)
         self._tally = Tally()
@@ -487,7 +502,10 @@ class Reporter:
                 self._loop.call_soon_threadsafe(self._sooner.set)
 
     def hurry(self, services: Collection[str]) -> None:
-        """Stop deferring reports on services that had an event. Call on the loop."""
+        """Stop postponing the reports on these services, as they may have changed.
+
+        Call this method in the event loop's thread.
+        """
         now_s = time.monotonic()
         for service in services:
             self._hurried_s.put(service, now_s)

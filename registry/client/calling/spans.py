@@ -20,9 +20,14 @@ _API = "opentelemetry.trace"
 
 
 def begin_span(call: CallState, service: str, kind: str) -> None:
-    """Set ``call.span`` if a trace is being recorded. ``kind`` names a SpanKind."""
+    """Start a span for this try, if a trace is being recorded.
+
+    The span is stored in ``call.span``. ``kind`` is the name of a member of
+    OpenTelemetry's SpanKind.
+    """
     trace = sys.modules.get(_API)
-    # Another thread may still be importing OpenTelemetry.
+    # Do nothing unless the application has imported OpenTelemetry. If the module lacks
+    # ``use_span``, another thread is still importing it.
     if trace is None or not hasattr(trace, "use_span"):
         return
     if trace.get_current_span().is_recording():

@@ -42,16 +42,20 @@ from registry.client.watching.view import View
 # The pause after each request for a permit, and after each report of a trial call. It
 # limits the extra load that a client puts on the registry.
 REQUEST_EACH_S = 0.25
-# The pause after a response without a permit. Most callers of a service get such a
-# response.
+# How long to wait before asking again, after the replica had no permit to give. The
+# replica limits the trial calls of all callers together, so most callers of a service
+# get no permit.
 NO_PERMIT_PAUSE_S = 2.0
 # The pause after a refused request for a permit: either the replica's version has no
 # permits, or the token lacks the permission to report.
 REFUSED_PAUSE_S = 60.0
-# A client is quiet if the gap between two of its calls to a service exceeds
-# QUIET_GAP_S. A quiet client asks for permits for trial calls only after the set of
-# half-open instances has stayed the same for QUIET_WAIT_GAPS such gaps. It then sends
-# its request AHEAD_S seconds before the expected time of its next call.
+# Three settings for a *quiet* client, which calls a service rarely.
+#
+# - QUIET_GAP_S: a client is quiet if the gap between two of its calls to the service is
+#   longer than this.
+# - QUIET_WAIT_GAPS: a quiet client asks for a permit only after the set of half-open
+#   instances has not changed for this many times its own gap.
+# - AHEAD_S: it then asks this many seconds before it expects its next call.
 QUIET_GAP_S, QUIET_WAIT_GAPS, AHEAD_S = 3.0, 4, 1.5
 # A trial call must begin within this fraction of its permit's lifetime.
 USABLE_PART = 2 / 3
@@ -95,14 +99,16 @@ class _Service:
     asks_from_s: float = 0.0
 
 
-# A finished trial call: its view, permit, outcome, latency in seconds, and FirstTry.
+# A trial call that has ended. The values are: the view of the called service, the
+# call's permit, its outcome, its latency in seconds, and its ``FirstTry``, if any.
 _Ended = tuple[View, Permit, str, float, FirstTry | None]
 
 
 class Trials:
     """Fetches permits for trial calls, and reports the outcomes of these calls.
 
-    Any thread may take a permit and end its call. One task sends all requests.
+    Any thread may take a permit, and may record that a trial call has ended. All
+    requests to the registry are sent by one background task.
     """
 
     def __init__(
@@ -114,14 +120,15 @@ class Trials:
         self._asker = asker
         self._reporter = reporter
         self._clock = clock
-        # The lock is reentrant, because the garbage collector may end an abandoned call
-        # at any moment.
+        # The garbage collector may end an abandoned call at any moment, even in a
+        # thread that already holds this lock. So the lock is reentrant.
         self._lock = threading.RLock()
         self._services: WeakKeyDictionary[View, _Service] = WeakKeyDictionary()
         self._wanted: dict[View, list[Instance]] = {}
-        # If a client calls a service rarely (see QUIET_GAP_S), it plans a permit
-        # request ahead of its next call. This maps the service's view to the planned
-        # time of that request, and to the instances to ask for.
+        # The requests for permits that are planned for later. A client that calls a
+        # service rarely (see QUIET_GAP_S) asks for a permit just before its next call.
+        # The key is the service's view. The value says when to ask, and for which
+        # instances.
         self._planned: dict[View, tuple[float, list[Instance]]] = {}
         self._ended: deque[_Ended] = deque(maxlen=MAX_UNREPORTED)
         self._wake = asyncio.Event()

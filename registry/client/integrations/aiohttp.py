@@ -55,8 +55,8 @@ class ServiceSession:
 
         - ``session``: an aiohttp session, which the caller must close. Default: a new
           session.
-        - ``base_url``: the prefix for URLs that are only a path, such as
-          ``registry://billing``.
+        - ``base_url``: a URL such as ``registry://billing``. If a request gives only a
+          path, this URL is put in front of the path.
         """
         refuse(registry, Registry, "use an AsyncRegistry")
         self._registry = registry
@@ -191,7 +191,10 @@ class ServiceSession:
         *,
         has_stream: bool = False,
     ) -> AsyncIterator[tuple[T, Call]]:
-        """Try one instance after another; yield the final response and its call."""
+        """Send a request, and retry it at other instances if necessary.
+
+        Yield the final response, and the ``Call`` object of the try that got it.
+        """
         calls, timeout = self._registry.calls, self._timeout(options)
         connect_s = _least(timeout.total, timeout.connect, timeout.sock_connect)
         answer_s, began_s = _least(timeout.total, timeout.sock_read), time.monotonic()
@@ -261,7 +264,8 @@ class ServiceSession:
         return given if is_limit else self._session.timeout
 
 
-@dataclass(slots=True, repr=False)  # ``user`` may contain a password.
+# This class has no repr of its fields, because ``user`` may contain a password.
+@dataclass(slots=True, repr=False)
 class _Target:
     """The parts of a service's URL."""
 
@@ -281,7 +285,9 @@ def _is_retried(error: Exception, hop: Hop, attempts: Attempts) -> bool:
     # The request was still waiting for the caller's own connection pool.
     if hop.is_queued:
         return attempts.failed(CANCELLED)
-    if hop.is_redirected:  # The instance has handled the request.
+    # The error came after the instance had responded with a redirect. So the instance
+    # has handled the request, and we must not retry it.
+    if hop.is_redirected:
         attempts.call.answered(hop.status_of(error))
         return False
     # This error comes from ``raise_for_status``, or from a WebSocket handshake.

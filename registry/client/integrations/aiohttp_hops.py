@@ -19,7 +19,7 @@ from registry.client.calling.progress import HeadersTimer
 
 
 class Hop:
-    """One try at an instance, with the redirects that follow."""
+    """The state of one try: a request to one instance, and any redirects of it."""
 
     def __init__(
         self,
@@ -37,8 +37,9 @@ class Hop:
         self.is_queued = False
         self._jar = jar
         self._header = header
-        # Escape capitals and special characters, because service names are
-        # case-sensitive but host names are not.
+        # Make up the host name under which the jar stores this service's cookies.
+        # Service names are case-sensitive but host names are not, so escape capitals
+        # and special characters.
         label = re.sub("[^a-z0-9.-]", lambda sign: f"_{ord(sign[0]):x}_", service)
         self._host = f"{label}.registry.invalid"
 
@@ -107,7 +108,10 @@ async def _on_redirect(
     _context: SimpleNamespace,
     redirect: aiohttp.TraceRequestRedirectParams,
 ) -> None:
-    """Send the updated cookies with a redirect, but only to the same instance."""
+    """Save a redirect response's cookies, and set those of the next request.
+
+    The next request gets the service's cookies only if it goes to the same instance.
+    """
     hop, response = HOP.get(), redirect.response
     if hop is None:
         return

@@ -86,10 +86,11 @@ def registered(
 
 
 class _Helper:
-    """Starts and controls the helper process, from gunicorn's master.
+    """Starts and controls the helper process. It runs in gunicorn's master.
 
-    gunicorn reaps all child processes, so only the closed socket (``_link``) shows that
-    the helper has ended.
+    We cannot ask for the helper's exit status, because gunicorn reaps all child
+    processes itself. The only sign that the helper has ended is that its socket
+    (``_link``) closes.
     """
 
     def __init__(self, server: Any, name: str) -> None:
@@ -130,7 +131,8 @@ class _Helper:
         is_rolled_back = self._had_successor and not self._server.reexec_pid
         self._had_successor = bool(self._server.reexec_pid)
         if self._sent is None and self._service_id:
-            # A new helper takes over the registration of the helper that has ended.
+            # The helper process has ended, and a new one was started. Give the new
+            # helper the old service id, so that it takes over the registration.
             self._send(wanted | {"service_id": self._service_id})
         elif wanted != self._sent or (is_rolled_back and wanted.get("service_id")):
             self._send(wanted)
@@ -163,8 +165,9 @@ class _Helper:
     def _on_stop(self, graceful: bool = True) -> None:
         """Deregister at once if gunicorn stops for a reason other than SIGTERM."""
         if self._pid == os.getpid():
-            # gunicorn raises StopIteration for an orderly shutdown. Its HaltServer
-            # exception has a ``reason``.
+            # Find out whether this stop is a crash, from the exception that gunicorn is
+            # handling. StopIteration means an orderly shutdown. If the exception is
+            # gunicorn's HaltServer, report its ``reason`` as the cause of the crash.
             error = sys.exception()
             is_orderly = isinstance(error, StopIteration)
             crash = "" if is_orderly else getattr(error, "reason", crash_of(error))
@@ -192,7 +195,9 @@ class _Helper:
 
     def _send(self, order: dict[str, Any]) -> None:
         if self._link is not None:
-            with suppress(OSError):  # ``_read`` notices that the helper has ended.
+            # Sending fails if the helper has ended. Ignore that here, because ``_read``
+            # will notice the closed socket.
+            with suppress(OSError):
                 self._link.settimeout(END_WITHIN_S)
                 self._link.sendall(msgspec.json.encode(order) + b"\n")
 

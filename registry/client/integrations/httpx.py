@@ -269,10 +269,11 @@ def _addressed(
 
 
 def _watch_pool(request: httpx.Request, call: Call, note: Callable[..., Any]) -> None:
-    """Don't count the wait for a pooled connection towards ``call`` being overdue.
+    """Find out when the request gets a connection from httpx's pool.
 
-    If the pool timeout is long, httpx's trace hook sets ``call.sent_s`` once the
-    request has a connection.
+    The wait for a free connection must not count when we decide whether ``call`` is
+    overdue. So if the pool timeout allows a long wait, install a trace hook, which sets
+    ``call.sent_s`` once the request has a connection.
     """
     is_long = (request.extensions["timeout"].get("pool") or math.inf) >= MIN_OVERDUE_S
     if is_long and "trace" not in request.extensions:
@@ -304,9 +305,10 @@ def _answered(
     attempts: Attempts,
     cookies: ServiceCookies,
 ) -> None:
-    """Prepare to read the body, and rewrite redirects and cookies.
+    """Prepare an instance's response to be returned to the caller.
 
-    They then refer to the service instead of the instance.
+    Get ready to read the body. Also rewrite the response's redirect and cookies, so
+    that they refer to the service instead of the instance.
     """
     attempts.expect_body(response.headers)
     # The policy's timeout covers only the headers, so restore the caller's read

@@ -71,9 +71,11 @@ class ServiceSession(requests.Session):
         keep_cookies: bool = True,
         **options: Unpack[Options],
     ) -> None:
-        """Turn ``keep_cookies`` off if the session makes calls for several users.
+        """Create a session that calls services through ``registry``.
 
-        The other arguments are those of RegistryAdapter.
+        Set ``keep_cookies`` to False if the session makes calls on behalf of several
+        users; it then stores no cookies. The other arguments are those of
+        RegistryAdapter.
         """
         super().__init__()
         if not keep_cookies:
@@ -120,8 +122,9 @@ class RegistryAdapter(BaseAdapter):
     ) -> Response:
         """Send the request to an instance of the service. Raises NoInstance.
 
-        ``proxies`` is ignored: instances must be called directly, and the session has
-        already merged the environment's proxies into this argument.
+        Instances must be called directly, so ``proxies`` is ignored. That argument may
+        name proxies even if the caller gave none, because the session adds those from
+        the environment.
         """
         if self._pid != os.getpid():
             self.close()  # This closes only the child process's copies of the sockets.
@@ -137,7 +140,9 @@ class RegistryAdapter(BaseAdapter):
         calls, view = self._registry.found(name, lookup_limit_s(connect_s, read_s))
         body = b"" if request.body is None else request.body
         has_stream = not isinstance(body, str | bytes)
-        # urllib3 uses the connect timeout for sending the body, too.
+        # A streamed or large body can take a while to send, and urllib3 applies the
+        # connect timeout to that sending, too. So such an upload gets all the remaining
+        # connect time, and not just one try's share of it.
         is_upload = has_stream or len(body) > SMALL_BODY_BYTES
         with Attempts(
             calls,
@@ -189,7 +194,8 @@ class RegistryAdapter(BaseAdapter):
                 self._keep_cookies(response, view.name)
                 _redirect(response, there.url or "", url[2])
                 response.url, response.request = url[0], request
-                # Digest authentication sends the request again through ``connection``.
+                # Make this adapter the response's ``connection``. Digest authentication
+                # uses that attribute to send the request a second time.
                 vars(response).update(connection=self, instance=call.instance)
                 if getattr(response.raw, "connection", None) is not None:
                     if call.timeout_s:
@@ -268,8 +274,8 @@ def _encoded(body: Any) -> Any:
 
 def _limit_reads(raw: Any, read_s: float | None) -> None:
     """Set the caller's read timeout for the body, in place of the policy's timeout."""
-    # After `Connection: close`, the connection has given up its socket, and only the
-    # response still refers to it.
+    # If the response says `Connection: close`, the connection object no longer has the
+    # socket. In that case, get the socket from the response's file object.
     with suppress(AttributeError, OSError):
         (raw.connection.sock or raw._fp.fp.raw._sock).settimeout(read_s)
 
@@ -347,8 +353,9 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
     In each case urllib3 calls ``release_conn``, so we wrap this method. If reading the
     body fails, urllib3 calls the method while the error is being raised.
     """
-    # Use a weak reference. If the caller drops the response, the response is then freed
-    # at once, and that ends the call.
+    # Keep only a weak reference to the original method, so that our wrapper does not
+    # keep the response alive. If the caller drops the response, Python then frees it at
+    # once, and that ends the call.
     release = weakref.WeakMethod(raw.release_conn)
     reader = 0
 
@@ -380,11 +387,15 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
 
 @lru_cache
 def _with_watched_stream(base: Any) -> Any:
-    """Return a subclass of ``base`` whose ``stream`` passes through ``watched``.
+    """Return a subclass of urllib3's response class that times reads of the body.
 
-    In ``get(url).raw.stream()``, the program keeps no reference to the response, so
-    ``stream`` must keep the response alive. A method of a subclass does so through
-    ``self``. A function stored on the response object would need a reference cycle.
+    Its ``stream`` method passes the chunks through the function ``watched`` from
+    ``_end_with_body``.
+
+    We need a subclass because ``stream`` must keep the response alive: in
+    ``get(url).raw.stream()``, the program itself keeps no reference to the response. A
+    method keeps the response alive through ``self``. A function stored on the response
+    object could do so only with a reference cycle.
     """
 
     class HTTPResponse(base):  # type: ignore[misc]

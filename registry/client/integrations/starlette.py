@@ -44,8 +44,9 @@ def registered(
     @asynccontextmanager
     async def living(app: Any) -> AsyncIterator[Mapping[str, Any]]:
         registry = AsyncRegistry(urls)
-        # Set the caller name now, because the application's own lifespan may call
-        # services before the registration.
+        # The client normally learns its caller name (the name under which it calls
+        # other services) when it registers. Set that name now, because the
+        # application's own lifespan may call services before the registration.
         registry.registrations.caller.registered(name, is_kept=True)
         async with (
             registry,

@@ -275,8 +275,9 @@ class Contender:
         self._look_later(lock)
 
     def _look_later(self, lock: Lock) -> None:
-        # Use a timer instead of a task: after the loop was blocked, the timer runs
-        # before the holder's work resumes.
+        # Check again soon whether the lock is still valid. Use a timer for this, not a
+        # task. If the event loop was blocked for a while, the timer runs before the
+        # holder's work resumes.
         self._guard = asyncio.get_running_loop().call_later(
             min(lock.valid_for_s, LOOK_S), self._look, lock
         )
@@ -320,8 +321,9 @@ class Contender:
         """Watch the lock, to notice at once if the registry takes it away.
 
         That happens if an operator breaks the lock, or if the holder's instance is
-        drained. A change of the lock only triggers a renewal. The renewal's response
-        decides whether the lock is lost.
+        drained. When this method sees the lock change, it does not declare the lock
+        lost. It only triggers a renewal, and the response to that renewal decides
+        whether the lock is lost.
         """
         async with self._requests.watches_of_holders:
             while True:
@@ -425,11 +427,14 @@ class _Waiter:
         self._ttl_s = ttl_s
         self._logged: set[str] = set()
         self._rotation = Rotation()
-        # The time from which ``UNLISTED_S`` is measured. It is set when this waiter is
-        # created, and again after each wait for another client to free the lock.
+        # The start of the period in which we do not yet warn that a candidate's
+        # instance is unlisted. The period lasts ``UNLISTED_S``. It starts when this
+        # waiter is created, and again after each wait for another client to free the
+        # lock.
         self._usual_s = requests.clock()
-        # The pause before the next try. It grows while a replica shows the lock as
-        # free, but refuses to grant it.
+        # The pause before the next try to get the lock. It is normally 0. It grows as
+        # long as our reads say that the lock is free, although our requests for the
+        # lock are refused.
         self._pause_s = 0.0
 
     def goes_on_after(self, error: RegistryError) -> bool:

@@ -18,8 +18,8 @@ from collections.abc import Callable
 from registry.client.errors import LockLost
 
 RENEW_SHARE, GIVE_UP_SHARE = 1 / 4, 2 / 3
-# LockLost must be raised before this fraction of the TTL has passed without a renewal,
-# because the registry will soon give the lock to another client.
+# The deadline for raising LockLost, as a fraction of the TTL since the last renewal.
+# Soon after this deadline, the registry will give the lock to another client.
 LAST_SHARE = 9 / 10
 # How often a holder checks the clock to see whether its lock is still valid. One long
 # timer would not work, as timers stop while a machine is suspended.
@@ -91,7 +91,11 @@ class Lock:
 
     @property
     def is_held(self) -> bool:
-        """False once the lock is lost, even right after the process was paused."""
+        """True until the lock is lost.
+
+        This reads the clock, so the answer is right even if the process has just
+        resumed after a long pause.
+        """
         return self.valid_for_s > 0
 
     def check(self) -> None:

@@ -27,11 +27,13 @@ from registry.support.backoff import jittered
 # The maximum number of blocking reads with which one client watches the locks that it
 # holds. Reads for the locks that it waits for have a separate limit of the same size.
 MAX_WATCHES = 64
-# The shortest and the longest wait of a blocking read of a lock. A client that waits
-# for a lock uses the lock's TTL as the wait, within these bounds. If a replica hangs,
-# the read does not time out until 3 s after the end of that wait. So the client may get
-# the lock about one TTL late. A hanging read does not affect a lock's holder, because
-# the holder's renewals also tell it when the lock is lost.
+# The bounds for how long one blocking read of a lock waits for a change. A client that
+# wants a lock lets each read wait for the lock's TTL, within these bounds.
+#
+# If the replica hangs, the client notices that only when the read times out, 3 s after
+# the read should have returned. So the client may get the lock about one TTL late. The
+# holder of a lock is not affected by a hanging read, because its renewals also tell it
+# when the lock is lost.
 MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
 # The mean pause before the next try to get a lock. It applies after a failure, and
 # while a candidate in an election waits for its instance to be listed.
@@ -203,7 +205,10 @@ class LockRequests:
             return True
 
     def queue(self, name: str, service_id: str) -> asyncio.Lock:
-        """Return the queue of this client's waiters for a lock."""
+        """Return the mutex at which this client's waiters for a lock queue up.
+
+        Only the waiter that holds the mutex keeps asking the registry for the lock.
+        """
         return self._queues.setdefault((name, service_id), asyncio.Lock())
 
 

@@ -52,8 +52,9 @@ from registry.state.catalog.policies.policy import (
 )
 
 LATE_S, MAX_LATE = 0.5, 64
-# A call that may be a long poll or an idle stream is checked for hanging only after it
-# has waited this long. The check compares it with the calls to other instances.
+# Some calls wait for a long time on purpose, such as long polls and idle streams. If a
+# call may be one of these, it must have waited this long before we ask whether it
+# hangs. We then decide by comparing it with the calls to other instances.
 HANGS_S = 30.0
 # An instance's first ejection lasts for the policy's ``open_ms``. That duration doubles
 # with each trial call, up to this limit.
@@ -96,9 +97,10 @@ class _Ejection:
     # False if the instance is ejected only because of late calls, which are still
     # waiting for their responses.
     is_proven: bool
-    # When the first trial call began. Every call that began since then counts as a
-    # trial call. A long streaming call remains a trial call even if its instance is
-    # ejected again, once or several times, while the call runs.
+    # When the first trial call to the ejected instance began. Every call that began
+    # since then counts as a trial call. So a long call, such as a stream, still counts
+    # as a trial call when it ends, even if the instance was ejected again (once or
+    # several times) while the call ran.
     trial_s: float = math.inf
 
 
@@ -125,7 +127,10 @@ class Avoidance:
         self.changes_s = math.inf
 
     def update(self, entries: Mapping[str, Entry], settings: BreakerSettings) -> None:
-        """Apply a change to the service. ``entries`` has all instances, by address."""
+        """Take over the service's current instances and breaker settings.
+
+        ``entries`` has all instances of the service, by address.
+        """
         records = self._records if settings == self._settings else {}
         self._entries, self._settings, self._limit = entries, settings, 0
         if settings.mode in (None, BreakerMode.ENFORCE):
@@ -156,9 +161,9 @@ class Avoidance:
     def awaits_trial(self, key: str) -> bool:
         """True if a trial call to this registration still waits for its response.
 
-        The result is False if the trial call has waited for HANGS_S and the registry's
-        breaker has closed. The closed breaker shows that other trial calls have passed
-        meanwhile.
+        There is one exception: we stop waiting for a trial call that has run for more
+        than HANGS_S, if the registry's breaker no longer ejects the instance. In that
+        case, other trial calls must have succeeded meanwhile.
         """
         call = self._trials.get(key)
         entry = call and self._entries.get(call.instance.address)
@@ -212,9 +217,10 @@ class Avoidance:
         return waited_s >= HANGS_S and self._hangs(key, call, waited_s, now_s)
 
     def _hangs(self, key: str, call: CallState, waited_s: float, now_s: float) -> bool:
-        """Decide whether a possible long poll or idle stream is in fact hanging.
+        """True if a call that has waited for a long time is hanging.
 
-        Such a call counts as hanging only if other instances have responded while it
+        The call might instead be waiting on purpose, as a long poll or an idle stream
+        does. So it counts as hanging only if other instances have responded while it
         waited, and its own instance has not.
         """
         if not self._others_respond(key, call, now_s - waited_s):
@@ -224,10 +230,10 @@ class Avoidance:
     def _others_respond(self, key: str, call: CallState, since_s: float) -> bool:
         if (record := self._records.get(key)) is None:
             return self._passed_s >= since_s
-        # Suppose the caller makes one call at a time. It then cannot call other
-        # instances while it waits for this call. So look further back: if the caller
-        # gave up on its previous call to this instance, count all successes since that
-        # previous call ended.
+        # We want to know whether other instances have responded while this call waited.
+        # But a caller that makes one call at a time calls no other instance during that
+        # wait. So look further back: if the caller also gave up on its previous call to
+        # this instance, accept any success since that previous call ended.
         since_s = min(since_s, record.given_up_s)
         return call in record.waiting and self._passed_s >= since_s
 
@@ -338,9 +344,10 @@ class Avoidance:
             _log.warning("Avoiding %s of %s: %s", key, self._service, reason)
 
     def _readmit(self, key: str) -> bool:
-        """End an instance's ejection, and return that ejection's flag ``is_proven``.
+        """End an instance's ejection; return True if real failures had caused it.
 
-        Return False if the instance was not ejected.
+        Return False if the instance was ejected only because of calls that were still
+        waiting (see ``is_proven``), or if it was not ejected at all.
         """
         ejection, self.changes_s = self._ejections.pop(key, None), 0.0
         if is_proven := bool(ejection and ejection.is_proven):

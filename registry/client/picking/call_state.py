@@ -41,8 +41,9 @@ class CallState:
     # ejected. Such an instance is not listed.
     is_trial = False
     # The time at which the request got a connection from the caller's own connection
-    # pool. This field is set only for a request that may have to wait for the pool.
-    # During that wait, the value may be infinity.
+    # pool. The wait before that time does not count towards the call being overdue.
+    # This field is set only for a request that may have to wait for the pool. The httpx
+    # integration sets it to infinity until the request has a connection.
     sent_s = 0.0
     answered_s = 0.0
     # True once the call has been reported as overdue.
@@ -52,18 +53,22 @@ class CallState:
     # True if the caller has ever paused for ``LONG_PAUSE_S`` while writing the request
     # or reading the response.
     has_paused = False
-    # True if the response body is known to be finite. Otherwise a silent body may be an
-    # idle stream rather than a hung call; see ``bodies``.
+    # True if we expect the response body to end, for example because it has a
+    # Content-Length. If such a body stops arriving, the call may be hanging. Any other
+    # body may just be a stream that has nothing to send; see the module ``bodies``.
     must_end = False
     # True if the response's Content-Type is that of a stream.
     is_stream = False
-    # A hash that identifies the request. It is set only if the response has neither a
-    # length nor the content type of a stream.
+    # A hash of the request, under which the module ``bodies`` remembers whether the
+    # last response to the same request ended promptly. It is set only if the headers do
+    # not tell whether the body will end: they have no Content-Length, and no
+    # Content-Type of a stream.
     request_hash = 0
     # When the current wait for more of the body began; 0 if the caller is not waiting.
     reading_s = 0.0
-    # The time between receiving the headers and the latest chunk of the body, and
-    # whether the body is complete.
+    # ``flowed_s`` is how long the response body has been arriving: the time from the
+    # headers to the latest chunk. ``is_complete`` is True once the whole body has
+    # arrived.
     flowed_s, is_complete = 0.0, False
     # How long the caller had waited for a stalled body when it gave up.
     stalled_s = 0.0
@@ -76,7 +81,9 @@ class CallState:
     response_s = 0.0
     is_slow = False
     has_hung = False
-    # True if the routing key or an overload caused the failure, not the instance.
+    # True if the call failed, but the instance is not to blame. Either the call timed
+    # out because of an overload, or calls with its routing key keep failing while calls
+    # with other routing keys work.
     is_excused = False
 
     def __init__(self, instance: Instance) -> None:

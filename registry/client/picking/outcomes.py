@@ -9,17 +9,26 @@ from traceback import walk_tb
 # The instance has answered. The status may still make the call a failure.
 SUCCESS = "success"
 CANCELLED = "cancelled"
-# A response whose status the policy ignores. Only batched reports have this outcome.
+# The instance responded with an HTTP status that the policy says to ignore. This
+# outcome appears only in reports that cover a batch of calls, and not in the report of
+# a single call.
 IGNORED = "ignored"
-# The caller gave up waiting for a call. The outcome is HUNG if the call was judged to
-# be hanging, and otherwise GIVEN_UP. Only batched reports have these outcomes.
+# Two outcomes for a call that the caller stopped waiting for. HUNG means that the
+# client's breaker decided that the call was hanging; see ``selection.hung_calls``.
+# Otherwise the outcome is GIVEN_UP. Both appear only in reports that cover a batch of
+# calls.
 HUNG, GIVEN_UP = "hung", "given_up"
-# A call that timed out after waiting far longer than successful calls take. It counts
-# as hung, and not as a long poll.
+# The call timed out, and had waited far longer than successful calls take. So the
+# client concludes that the call was hanging, and was not a long poll (a request that is
+# meant to wait).
 HUNG_TIMEOUT = "hung_timeout"
-# Outcomes for a call that is still waiting for its response. OVERDUE: it has just
-# become overdue. WAITING: it was reported as overdue before. UNJUDGED: the client does
-# not know the service's threshold for overdue calls yet.
+# Three outcomes for a call that is still waiting for its response. Such a call is
+# *overdue* once it has waited longer than a threshold that the registry sets for the
+# service.
+#
+# - OVERDUE: the call has just become overdue.
+# - WAITING: the call is overdue, and an earlier report has already said so.
+# - UNJUDGED: the client does not know the service's threshold yet.
 OVERDUE, WAITING, UNJUDGED = "overdue", "waiting", "unjudged"
 # No connection was made, so the instance has not received the request.
 NOT_CONNECTED = "connect_error"

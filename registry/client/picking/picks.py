@@ -19,7 +19,11 @@ Tags = tuple[str, ...]
 
 
 class _Default(str):
-    """A default argument, which ``is`` can distinguish from an equal plain string."""
+    """A string that marks an argument as not given by the caller.
+
+    It equals the plain string with the same text. But a comparison with ``is`` shows
+    whether the caller passed that text, or left the default.
+    """
 
 
 # Round robin, unless the service's policy names another strategy.
@@ -80,14 +84,20 @@ class Unreachable:
             self._present = None
 
     def forget_gone(self, listed: Collection[str]) -> None:
-        """Remove from ``doubtful`` all addresses that are not in ``listed``.
+        """Forget the doubtful instances whose addresses are not in ``listed``.
 
-        Those addresses get no more calls, so nothing else would ever remove them.
+        A doubtful instance is one that was unreachable, and is now being used again. It
+        is normally forgotten when a call reaches it. But an unlisted address gets no
+        more calls, so it would stay in ``doubtful`` forever.
         """
         self.doubtful = {a: one for a, one in self.doubtful.items() if a in listed}
 
     def present(self, now_s: float) -> list[Instance]:
-        """Return the avoided instances; the list object is reused until they change."""
+        """Return the instances that are being avoided now.
+
+        As long as these instances stay the same, every call returns the same list
+        object.
+        """
         self._expire(now_s)
         if self._present is None:
             self._present = [instance for _, instance in self.avoided.values()]

@@ -18,7 +18,10 @@ class RetryBudget:
         self._lock = threading.Lock()
 
     def deposit(self, pct: int) -> None:
-        """Count a request, which earns ``pct`` percent of a retry."""
+        """Count a request, which adds ``pct`` / 100 retries to the budget.
+
+        For example, if ``pct`` is 20, five requests earn one retry.
+        """
         with self._lock:
             self._saved_pct = min(self._saved_pct + pct, 100 * MAX_SAVED)
 

@@ -3,13 +3,20 @@
     call --destinations--> groups --Chooser--> pool --balancer--> instance
         '-------------------- _Lane ------------------'
 
-The policy's routes determine the groups of instances that may take a call, the chooser
-turns a group into a pool of candidates, and the balancer picks one of them. A *lane*
-caches the pool for one part (share) of a traffic split. The lane leaves out the
-unreachable instances, and the *sick* instances, which the client's own breakers have
-ejected. A lane is valid until the service or the set of left-out instances changes, so
-most picks do not need the chooser. A sick instance's calls go to other instances of the
-same group and zone. If they could leave the group, the client's breakers could send all
+A pick has three steps. First, the policy's routes determine which groups of instances
+may take the call. Then the chooser turns a group into a pool of candidates. Finally,
+the balancer picks one candidate.
+
+Most picks do not need the chooser, because its pools are cached. A cached pool is
+called a *lane*. A traffic split divides the calls into parts (*shares*), such as 10 %
+for a canary and 90 % for the rest, and each share needs a lane.
+
+A lane leaves out the unreachable instances. It also leaves out the *sick* instances:
+those that the client's own breakers have ejected. A lane is valid until the service
+changes, or until the set of left-out instances changes.
+
+The calls that a sick instance would have got go to other instances of the same group
+and zone. If those calls could go to another group, the client's breakers could send all
 calls to a canary, or send calls that are meant for the service's leader to a follower.
 """
 
@@ -66,9 +73,9 @@ from registry.state.catalog.policies.policy import (
 )
 from registry.state.catalog.records import ServiceView, view_of
 
-# The maximum number of cached pools (lanes); at this limit the cache is cleared. A
-# traffic split divides the calls into parts (shares), and each part needs a lane. A
-# policy has at most 512 such parts.
+# The maximum size of the cache of instance pools. At this size, the cache is cleared.
+# The cache needs a pool for each part of a traffic split, such as the canary's 10 % of
+# the calls, and a policy has at most 512 such parts.
 MAX_LANES = 1_024
 _HEADER = "header."
 _NO_ATTRIBUTES: Mapping[str, str] = {}
@@ -138,12 +145,14 @@ class Router:
             ServicePools(name, since_s=self._since_s, random=random, load=self._load)
             for _ in range(2)
         )
-        # The cached pools (lanes). They are indexed by traffic split, part (share) of
-        # that split, balancing policy, zone and tags.
+        # The cache of instance pools from which ``pick`` picks. A cached pool is called
+        # a lane. The dict's key describes the call: its traffic split, the part of that
+        # split that the call falls into, the balancing policy, the zone and the tags.
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
-        # The same lanes (cached pools) as in ``_lanes``, but indexed by (group of
-        # instances, balancing policy). A balancer must always get the same pool object,
-        # so all picks from one group share one lane.
+        # A second index of the cached pools in ``_lanes``. Its key is a group of
+        # instances and a balancing policy. With this index, all picks from one group
+        # share one cached pool. That is needed because a balancer must always get the
+        # same pool object.
         self._group_lanes: dict[tuple[Group, str], _Lane] = {}
         self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
@@ -152,8 +161,9 @@ class Router:
         self._models: dict[int, tuple[Entry, str, tuple[model.Instance, ...]]] = {}
         self._failed: list[Instance] = []
         self._avoided = _NOBODY
-        # The headers that the routes use. Maps each lower-case header name to an
-        # attribute name.
+        # The request headers that the policy's routes look at. Routes match a call by
+        # its attributes, so this dict maps each header's lower-case name to the name of
+        # the attribute that holds the header's value.
         self.headers: dict[str, str] = {}
         self._with_key = self._without_key = ROUND_ROBIN
 
@@ -237,7 +247,11 @@ class Router:
         avoids_unreachable: bool,
         is_repeated: bool,
     ) -> Instance | None:
-        """Pick from a group of this service; None if all its instances are excluded."""
+        """Pick one of the instances in ``group``, without the cached pools.
+
+        A group is a set of this service's instances among which calls are balanced.
+        Return None if all instances of the group are excluded.
+        """
         policy = self._policy_for(policy, key)
         excluded = self._excluded(exclude, avoids_unreachable)
         pools = self._retry_pools if is_repeated else self._pools
@@ -252,7 +266,11 @@ class Router:
         return _instance(choice.instance) if choice else None
 
     def count(self, found: tuple[Destination, ...], exclude: Collection[str]) -> int:
-        """Return how many instances these destinations of this service have."""
+        """Count this service's instances in the destinations ``found``.
+
+        A destination holds the instances that one kind of call may go to. Instances in
+        ``exclude`` are not counted.
+        """
         keys = self._keys.get(found)
         if keys is None:
             if len(self._keys) >= MAX_LANES:
@@ -276,10 +294,11 @@ class Router:
         share = first.split.draw(key, self._random)
         owner = None
         group = first.first_group(share) if policy in NEED_KEYS else None
-        # Find the instance to which the routing key hashes now. Skip this if the call's
-        # side of the traffic split (``share``) has no instance, and another group takes
-        # that side's calls. In that case the routing key returns to its own side as
-        # soon as any instance on that side recovers.
+        # Find ``owner``, the instance to which the routing key hashes now. There is one
+        # case in which we need no owner: the call's side of the traffic split
+        # (``share``) has no instance, so another group takes its calls. As soon as any
+        # instance on the call's own side recovers, the routing key returns to that
+        # side, wherever it hashes now.
         if group and group.share == share:
             owner = self.pick_from(
                 first,
@@ -345,9 +364,9 @@ class Router:
             self._unreachable.discard(instance)
         self._pools.released(key)
         self._retry_pools.released(key)
-        # Also tell the balancers of the cached pools (lanes) that the call has ended.
-        # In a large service, a lane may still use a balancer that ``ServicePools`` has
-        # dropped.
+        # Also tell the balancers of our cached pools that the call has ended. The two
+        # calls above may have missed some of them: in a large service, ``ServicePools``
+        # may have dropped a balancer that a cached pool still uses.
         for lane in self._group_lanes.values():
             for side in (lane.near, lane.far):
                 if side is not None:
@@ -418,8 +437,9 @@ class Router:
     def _excluded(self, exclude: Collection[str], avoids: bool) -> frozenset[str]:
         """Return ``host:port`` of each instance that a pick must leave out.
 
-        If ``avoids`` is True, the result also includes the instances that were recently
-        unreachable.
+        These are the instances at the addresses in ``exclude``. If ``avoids`` is True,
+        the pick must also leave out the instances to which a connection has recently
+        failed.
         """
         if avoids:
             self._update_avoided()
@@ -457,9 +477,10 @@ class Router:
     def _next_on_ring(
         self, policy: str, key: str, zone: str, exclude: Collection[str]
     ) -> Instance | None:
-        """Pick the instance that owns the routing key once ``exclude`` is left out.
+        """Pick an instance by consistent hashing, skipping those in ``exclude``.
 
-        This is only for services without a policy.
+        The result is the instance to which the routing key hashes if the excluded
+        instances are left out. This method is only for services without a policy.
         """
         for group in self.callee().destination(CallKind(zone=zone)).groups(0):
             pool = self._pools.pool(group, time.monotonic())
@@ -484,10 +505,11 @@ class Router:
     def _sides(
         self, pool: PickPool, policy: str, left_out: frozenset[str]
     ) -> Iterator[_Side]:
-        """Yield a balancer and its candidates for each side of the pool.
+        """Yield a balancer and its candidates for each part of the pool.
 
-        The caller's zone comes first, then the other zones. A side is skipped if all
-        its instances are left out or ejected.
+        A pool can have two parts, called *sides*: the instances in the caller's zone,
+        and those in other zones. The caller's zone is yielded first. A side is skipped
+        if all its instances are in ``left_out`` or ejected.
         """
         for side in filter(None, (pool.near or pool, pool.far)):
             balancer, candidates = self._pools.balancer(side, policy)
@@ -538,8 +560,10 @@ class Router:
         for entry in self._routing.entries:
             first = entry.instance
             if (known := former.get(id(entry))) is None:
-                # Put the instance that represents this address last. It then gets the
-                # highest ``generation``, and counts as the newest registration there.
+                # Several instances can share an address, and ``first`` is the one that
+                # stands for the address. Put it last, so that it gets the highest
+                # ``generation``. It then counts as the newest registration at the
+                # address.
                 members = enumerate((*entry.others[::-1], first))
                 crowd = tuple([self._model(one, entry, n) for n, one in members])
                 known = entry, first.address, crowd

@@ -35,8 +35,9 @@ class Details(TypedDict, total=False):
     # Registrations of a service at one host and port normally form one instance. If
     # True, this registration is an instance of its own, with its own status and checks.
     separate: bool
-    # If False, this registration and those of other services at the same address do not
-    # replace each other.
+    # When a service registers at an address, it can replace the registrations of other
+    # services at that address. With False, this registration replaces none of them, and
+    # none of them replaces it.
     exclusive: bool
 
 

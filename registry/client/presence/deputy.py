@@ -63,9 +63,11 @@ class Deputy:
     close: Callable[[], Any]
 
     def __init__(self, block: Block, *, timeout_s: float) -> None:
-        """Enter ``block`` in a child process.
+        """Start the child process, which registers by entering ``block()``.
 
-        Raises the exception that entering ``block`` raises there, or NoDeputy.
+        ``block`` returns the context manager that keeps the registration. If entering
+        it raises an exception in the child, that exception is raised here. Raises
+        NoDeputy if the child cannot run.
         """
         if not _is_main_interpreter():
             raise NoDeputy("this is not the main thread of the main interpreter")
@@ -175,7 +177,9 @@ def _is_main_interpreter() -> bool:
     try:
         signal.signal(signal.SIGKILL, signal.SIG_DFL)
     except OSError:
-        # Python allowed the call, and only the operating system refused it.
+        # The operating system never allows a handler for SIGKILL, so this error is
+        # expected. It shows that Python itself allowed the call, so we are in the main
+        # thread of the main interpreter.
         return True
     except ValueError:
         pass
@@ -237,8 +241,9 @@ def _follow(keeper: Keeper, link: socket.socket, state: mmap.mmap) -> bool:
 def _hand_over(keeper: Keeper, parent: int) -> None:
     """Keep the instance listed while uWSGI reloads the application.
 
-    A reload keeps uWSGI's process id and its port. So wait while the parent process
-    exists, for at most HANDOVER_S.
+    During a reload, uWSGI keeps its process id and its port. So if the parent process
+    still exists, it may be reloading. Wait until it is gone, but for at most
+    HANDOVER_S.
     """
     keeper.drain_s = 0.0
     until_s = time.monotonic() + HANDOVER_S

@@ -77,8 +77,9 @@ async def _follow(parent_pid: int, locks_fd: int) -> None:
         for keeper in registry.registrations:
             keeper.is_replaced |= not _release(locks_fd, keeper.service_id)
         registry.registrations.crashed(order["crash"])
-    # The parent process keeps serving until this helper ends, so wait for ``drain_s``.
-    # The wait ends early if the parent is killed.
+    # The instance is now deregistered, but must go on serving for ``drain_s``. The
+    # parent process serves until this helper ends, so wait that long before ending.
+    # Stop waiting if the parent is killed.
     with suppress(TimeoutError):
         async with asyncio.timeout(order["drain_s"] if sent.is_set() else 0.0):
             await _next_order(reader, parent_pid)

@@ -52,9 +52,10 @@ class Network:
         return await self._resolver.find(host, port)
 
     def address_towards(self, remote: Remote) -> str:
-        """Return the source address for packets to ``remote``; empty without a route.
+        """Return the local address from which this machine sends to ``remote``.
 
-        Connecting a UDP socket sends nothing: the system only looks up the route.
+        Return "" if there is no network route to ``remote``. We find the address by
+        connecting a UDP socket. That sends nothing: the system only looks up the route.
         """
         try:
             with socket.socket(_family(remote[0]), socket.SOCK_DGRAM) as probe:
@@ -70,8 +71,8 @@ class Network:
             with socket.socket(_family(host), socket.SOCK_DGRAM) as probe:
                 probe.bind((host, 0))
         except OSError as error:
-            # Other errors, such as too many open files, do not show whether the address
-            # belongs to this machine.
+            # Only these two errors prove that this machine does not have the address.
+            # Any other error, such as too many open files, leaves the question open.
             return error.errno not in (EADDRNOTAVAIL, EAFNOSUPPORT)
         return True
 
@@ -320,8 +321,10 @@ class OwnHost:
                 f"which only this machine can reach, but the replica {away[0]} is on"
                 f" another machine: {_HINT}"
             )
-        # If the request seems to come from a replica's own address, a proxy on that
-        # machine has forwarded it. That says nothing about our address, so do not warn.
+        # ``seen_as`` is the address from which the replica saw our ``GET /cluster``
+        # arrive. If that is a replica's own address, a proxy on the replica's machine
+        # has forwarded the request. We then learn nothing about our own address, so do
+        # not warn.
         seen_as = canonical_host(self._seen_as)
         if not seen_as or seen_as in remotes or self._network.has(seen_as):
             return ""

@@ -174,8 +174,9 @@ class Renewal:
         self._random = random
         longest_s = min(MAX_PAUSE_S, self.interval_s)
         self._backoff = Backoff(FIRST_PAUSE_S, longest_s, random)
-        # The upper limit during an outage, both for a heartbeat's timeout and for the
-        # backoff.
+        # During an outage, this is the longest that the client waits for a heartbeat's
+        # response. It also limits the backoff from a replica that drops new
+        # connections.
         self.patience_s = max(PROBE_S, self.interval_s * PATIENT_SHARE)
 
     def acknowledged(self, sent_s: float) -> float:
@@ -184,7 +185,10 @@ class Renewal:
         return sent_s + self.interval_s * (1 + JITTER * self._random())
 
     def registered(self, sent_s: float) -> float:
-        """Like ``acknowledged``, for the first registration of a process."""
+        """Return when the first heartbeat is due after a process has registered.
+
+        That is after FIRST_S at the latest, unless the registration is permanent.
+        """
         due_s = self.acknowledged(sent_s)
         return min(due_s, sent_s + FIRST_S) if self._expires else due_s
 
@@ -236,8 +240,8 @@ class Keeper:
         self._own_host = own_host
         self.is_id_given = is_id_given
         self._rivals = Rivals(asker) if is_id_given else None
-        # The local addresses on which the service was last seen listening. A check that
-        # finds no address leaves this set unchanged.
+        # The local addresses on which the service's port was last seen listening. If
+        # the client looks again and finds no such address, it keeps the old set.
         self._listening: set[str] = set()
         self.drain_s = drain_s
         self._drain = drain
@@ -333,9 +337,13 @@ class Keeper:
             await self.leave()
 
     def stay_off(self) -> None:
-        """Use this instead of ``start`` to send nothing, not even a deregistration."""
+        """Mark the registration as turned off. Call this instead of ``start``.
+
+        The Keeper then sends nothing to the registry, not even a deregistration.
+        """
         self._status = RegistrationStatus.OFF
-        # Provide a host although nothing is registered: programs build URLs from it.
+        # Programs build URLs from the registration's ``host``, so it needs a value even
+        # though nothing is registered.
         self.claim = msgspec.structs.replace(self.claim, host=self.host or "127.0.0.1")
 
     def report(self, status: str, note: str = "") -> None:
@@ -379,7 +387,12 @@ class Keeper:
         )
 
     def _candidate_address(self) -> str:
-        """Return the instance's address if other processes may use its id, else ""."""
+        """Return the address to send along when this instance runs for leader.
+
+        If other processes may register under the same id, the address tells the
+        registry which of them is the candidate. Otherwise no address is needed, and the
+        result is "".
+        """
         is_needed = self.is_id_given and self.host
         return host_port(_stored_host(self.host), self.port) if is_needed else ""
 

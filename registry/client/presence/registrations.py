@@ -33,9 +33,10 @@ class Registrations:
     ) -> None:
         self._locks = locks
         self.caller = caller
-        # Called with ``drain_s`` after an instance has deregistered. It waits for
-        # callers that still have an old list. `registry run` replaces it with a
-        # function that may return sooner.
+        # The function that waits after an instance has deregistered, so that the
+        # instance can still serve callers that have an old list. Its argument is
+        # ``drain_s``. `registry run` replaces it with a function that may return
+        # sooner.
         self.drain: Callable[[float], Awaitable[None]] = asyncio.sleep
         self._asker = asker
         self._timeout_s = timeout_s
@@ -105,9 +106,10 @@ class Registrations:
             raise
 
     async def kept_elsewhere(self, name: str, index: int) -> None:
-        """Record a registration that another process or event loop keeps alive.
+        """Record a registration that another process or loop keeps for this client.
 
-        That process or loop does so on behalf of this client.
+        The client can then use the service's name as its caller name. Its reads also
+        wait for the Raft index ``index``, so that they show the registration.
         """
         self.caller.registered(name, is_kept=True)
         self._asker.writes.wrote(index, before=self._asker.writes.min_index)
@@ -140,10 +142,11 @@ class Registrations:
         self._own_host.close()
 
     def renew_all(self) -> None:
-        """Send all heartbeats soon, as a new cluster has no registrations yet.
+        """Make every registration send a heartbeat soon.
 
-        The heartbeats are spread over a second, because all clients notice the new
-        cluster at the same time.
+        Call this when the cluster has lost its data. The heartbeat then fails, and the
+        instance registers again. The heartbeats are spread over a second, because all
+        clients notice the loss at the same time.
         """
         loop = asyncio.get_running_loop()
         for keeper in self._kept:

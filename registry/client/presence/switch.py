@@ -1,6 +1,7 @@
 """The variable that turns registration off, for tests and developers' machines.
 
-This module imports neither ssl nor asyncio, as gunicorn's master uses it.
+This module must not import ssl or asyncio. gunicorn's master process imports this
+module, and gevent's workers patch ssl and asyncio only later.
 """
 
 import logging
@@ -28,5 +29,9 @@ def off_notice(name: str) -> str:
 
 @lru_cache(100)
 def warn_of_off(name: str) -> None:
-    """Warn once that registration is off. In production, that would be a mistake."""
+    """Log once per service that registration is turned off.
+
+    This is a warning, because turning registration off in production would be a
+    mistake.
+    """
     _log.warning("%s", off_notice(name))

@@ -28,7 +28,10 @@ def session_for_calls(original: aiohttp.ClientSession) -> aiohttp.ClientSession:
 
 @lru_cache
 def _watched_requests(base: Any) -> Any:
-    """Subclass a request class to apply the policy's timeout and to track uploads."""
+    """Return a subclass of aiohttp's request class ``base`` for calls to services.
+
+    The subclass applies the policy's timeout, and records the progress of uploads.
+    """
 
     class Request(base):  # type: ignore[misc]
         async def send(self, conn: Any) -> Any:
@@ -76,7 +79,11 @@ class _Writer:
 
 
 def watch_body(body: Any, call: CallState) -> None:
-    """Time the reads of a response's ``content``, unless it is a test's mock."""
+    """Record in ``call`` how long each read of the response's body waits.
+
+    ``body`` is the response's ``content``. If a test has replaced it with a mock, do
+    nothing.
+    """
     if isinstance(body, aiohttp.StreamReader):
         body.on_eof(call.body_ended)
         if not body.is_eof():

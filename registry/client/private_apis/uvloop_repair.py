@@ -44,10 +44,11 @@ class _Repaired(aiohttp.TCPConnector):
             finally:
                 sock.detach()  # uvloop owns the descriptor, also after a failure.
 
-        # Make aiohttp call ``create`` instead of the loop's ``create_connection``. To
-        # do so, wrap the loop, and pass aiohttp a wrapper of this connector that has
-        # the wrapped loop. The two wrappers are used only for this call, because tasks
-        # and sessions must keep seeing the real loop.
+        # We want aiohttp to call ``create`` instead of the loop's
+        # ``create_connection``. So we give it a stand-in for this connector, whose
+        # ``_loop`` is a stand-in for the loop with that method replaced. The stand-ins
+        # are used only for this call, because tasks and sessions must keep seeing the
+        # real loop.
         seen: Any = _Overlay(self, _loop=_Overlay(self._loop, create_connection=create))
         connect = aiohttp.TCPConnector._wrap_create_connection
         return await connect(seen, *arguments, **options)

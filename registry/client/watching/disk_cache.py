@@ -2,11 +2,14 @@
 
     feed --show, confirm--> pending --one task--> files --load--> a new view
 
-The feed passes each list to ``show``, and ``confirm`` marks it as pending. One task
-writes the pending lists to files, from which ``load`` fills a new view. A list is
-written only after a replica has confirmed that it is current. So a list that was loaded
-from disk is never saved again with a newer time. No call waits for a write, and disk
-errors are only logged.
+The ``Feed``, which follows the watched services, passes each new list to ``show``. When
+a replica has confirmed that the list is current, the feed calls ``confirm``. The list
+is then *pending*: it waits for a background task to write it to a file. Later, ``load``
+reads that file to fill a new view of the service.
+
+Only confirmed lists are written. So a list that was merely loaded from disk is never
+saved again with a newer time. No call waits for a write, and disk errors are only
+logged.
 """
 
 import asyncio
@@ -63,9 +66,10 @@ def files_for(
 ) -> ListFiles | None:
     """Return the cache files of a client with these arguments. Raises ValueError.
 
-    The files belong to one client identity. If the token comes from a file, the
-    identity includes the file's path and not its content, as the token may be renewed
-    during an outage.
+    Clients with different caller names, tokens, logins or headers get different files.
+    If the token comes from a file, the path of that file counts instead of the token
+    itself. That way the client still finds its lists if the token is renewed during an
+    outage.
     """
     if not (max_age_s := float(max_age_s)) > 0:
         raise ValueError(f"cache_max_age_s must be above 0, not {max_age_s:g}")
@@ -89,9 +93,11 @@ def files_for(
 
 
 class DiskCache:
-    """Saves and loads the instance lists of services; does nothing without ``files``.
+    """Saves the instance lists of services to disk, and loads them again.
 
-    It also saves the cluster's id and members (the protocol ``learning.Memory``).
+    Without ``files``, the cache is off and does nothing. The cache also saves the
+    cluster's id and members for the client's next start. For that purpose it implements
+    the protocol ``learning.Memory``.
 
     Invariant: only ``_task`` changes the files, so writes and deletions stay in order.
     """
@@ -101,8 +107,9 @@ class DiskCache:
         self.is_on = files is not None
         self._shown: dict[str, SavedList] = {}
         self._aliases: dict[str, set[str]] = {}
-        # Each list with the Unix time at which a replica confirmed it. ``_pending`` has
-        # the lists that are not on disk yet, and ``_written`` those that are.
+        # ``_pending`` has the lists that are not on disk yet, and ``_written`` has
+        # those that are. Both map a service's name to its list, and to the Unix time at
+        # which a replica confirmed that the list was current.
         self._pending: dict[str, tuple[SavedList, float]] = {}
         self._written: dict[str, tuple[SavedList, float]] = {}
         # The lists that must be deleted. None means all lists.
@@ -199,10 +206,12 @@ class DiskCache:
         self._wake()
 
     async def load(self, name: str, *, is_in_url: bool = False) -> SavedList | str:
-        """Return a usable list, or the reason why there is none.
+        """Load a service's list from disk, or return a text that says why we cannot.
 
-        With ``is_in_url``, ``name`` may be an alias. The result is then a ``SavedList``
-        without instances, whose ``name`` is the service's real name.
+        Set ``is_in_url`` if ``name`` comes from a URL. It may then be an alias: another
+        spelling of the service's name, for example in lower case. For an alias, the
+        result is a ``SavedList`` that has no instances, and only gives the service's
+        real name.
         """
         saved = await self._load(name)
         if is_in_url and (isinstance(saved, str) or not saved.entries):
@@ -267,8 +276,9 @@ class DiskCache:
     async def _write(self, files: ListFiles, renew_s: float) -> None:
         """Write the pending lists that have changed.
 
-        An unchanged list is written again only if its confirmation time has moved by
-        ``renew_s`` or ``RENEW_S``, whichever is shorter.
+        A file also records when a replica last confirmed its list. So an unchanged list
+        is written again, too, but only once the time in its file is off by ``renew_s``
+        or ``RENEW_S``, whichever is shorter.
         """
         due: dict[str, SavedList] = {}
         prunes = time.monotonic() >= self._pruned_s + RENEW_S
@@ -296,9 +306,9 @@ class DiskCache:
         exiting.
         """
         loop = asyncio.get_running_loop()
-        # On the blocking client's event loop, pass None, so that the job runs in the
-        # loop's default executor. The blocking client pauses that executor's threads
-        # before a fork.
+        # Choose the executor. On the blocking client's event loop, use the loop's
+        # default executor (which None selects), because the blocking client pauses that
+        # executor's threads before a fork. On any other loop, use our own threads.
         threads = None if has_lookups(loop) else self._threads
 
         async def run() -> T | None:

@@ -25,9 +25,11 @@ _log = logging.getLogger("registry.client")
 
 
 class Failovers:
-    """For each view, keeps views of the failover services that its policy names.
+    """Watches the failover services of each watched service.
 
-    These are called the view's *standbys*.
+    A service's policy can name failover services. For each view of such a service, this
+    class keeps a view of each failover service. These extra views are called
+    *standbys*.
 
     Invariant: each open view whose policy has a failover is in ``_loaders``.
     """
@@ -96,9 +98,10 @@ class Failovers:
         while errors:
             view.has_run_out = False
             await asyncio.sleep(AGAIN_S)
-            # Each refused read adds a line to the registry's log. So if all reads were
-            # refused, repeat the reads only if a call has needed the failover since the
-            # last try.
+            # Try again to read the failover services that failed to load. But if the
+            # registry refused all those reads, try again only if a call has needed the
+            # failover since the last try. The reason is that each refused read adds a
+            # line to the registry's log.
             is_refused = all(isinstance(error, Refused) for error in errors.values())
             if view.has_run_out or not is_refused:
                 errors = await self._open_missing(view, names)

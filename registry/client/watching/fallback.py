@@ -23,11 +23,12 @@ from registry.client.watching.list_files import SavedList
 
 PATIENCE_S = 0.1
 PROBE_S = 0.7
-# If the probe finds a ready replica, wait this much longer for the read before using
-# the list on disk. The read needs this time to give up on a frozen replica, and to ask
-# the next replica.
+# If the read is slow but a replica responds to ``GET /ready``, the read gets this much
+# more time before the list on disk is used. The read needs that time to give up on a
+# frozen replica, and to ask the next replica.
 LAST_WAIT_S = URGENT_TRY_S + 0.4
-# How long the result of a probe is reused for other services.
+# To find out whether all replicas are down, the client sends ``GET /ready`` to each of
+# them. It remembers the result for this long, and reuses it for other services.
 REMEMBERED_S = 3.0
 
 

@@ -105,7 +105,7 @@ class _Notice(msgspec.Struct):
 
 
 class Feed:
-    """Owns the stream and the lists that it updates.
+    """Keeps the watched services' lists up to date, from one event stream.
 
     Invariant: ``_task`` runs while any service is watched, and never ends by itself.
     """
@@ -134,13 +134,15 @@ class Feed:
         self._on_forbidden = on_forbidden
         self._disk = cache or DiskCache()
         self._views: dict[str, set[View]] = {}
-        # Has an entry for each service whose list was loaded from disk, until a replica
-        # confirms the list. The value is the Unix time of the list's last confirmation
-        # before it was saved; see ``View.saved_s``.
+        # The services whose lists were loaded from disk, and which no replica has yet
+        # confirmed to be current. Each value says how old the list is: it is the Unix
+        # time at which a replica last confirmed the list before it was saved. See
+        # ``View.saved_s``.
         self._saved_s: dict[str, float] = {}
-        # The views that ``call`` uses for its cache. These do not include the views
-        # from ``watch``. A cache view does not make the registry record the client as a
-        # caller of the service.
+        # The *cache views*: the views that the client's method ``call`` has opened, to
+        # keep a service's instances in memory. Views that the program opens with
+        # ``watch`` are not in this set. A cache view does not make the registry record
+        # this client as a caller of the service.
         self._caches: set[View] = set()
         self._mirror = Mirror()
         self._freshness = Freshness()
@@ -157,9 +159,10 @@ class Feed:
         self._polled_until_s = 0.0
         # The length of the last polling period; 0 if events have arrived since then.
         self._polled_s = 0.0
-        # ``_refused_s`` is when replicas began to refuse the event stream, or None if
-        # they accept it. ``_is_gentle`` is True while the client does infrequent
-        # non-blocking reads instead of streaming.
+        # ``_refused_s`` is the time at which replicas began to refuse the event stream.
+        # It is None while they accept the stream. If the refusals go on, the client
+        # polls instead, with infrequent non-blocking reads. ``_is_gentle`` is True
+        # while it does so.
         self._refused_s: float | None = None
         self._is_gentle = False
         # The current backoff after a refusal of the token; 0 once the token is
@@ -176,9 +179,11 @@ class Feed:
         # services.
         self.on_news: Callable[[Collection[str]], None] = lambda _: None
         self._is_streaming = False
-        # True if a service was added, or a newer list was read, after the stream was
-        # opened. The stream's events must then be ignored, because a ``reset`` event
-        # would empty the list of any service that the stream does not cover.
+        # True if the open stream no longer fits what we need: since it was opened, a
+        # service was added, or a newer list was read. We must then ignore the stream's
+        # events. Otherwise a ``reset`` event, which empties all lists before the stream
+        # fills them again, would leave any service that the stream does not cover
+        # without instances.
         self._is_outdated = False
         self._task: asyncio.Task[None] | None = None
         self._span: asyncio.Timeout | None = None
@@ -213,8 +218,9 @@ class Feed:
         if is_cache:
             self._caches.add(view)
         elif self._views[name] <= self._caches:
-            # So far the service has only cache views, for which the registry records no
-            # caller. Reconnect, so that it records the client as a caller now.
+            # This is the service's first view that is not just a cache (see
+            # ``_caches``). So the registry has not yet recorded this client as a caller
+            # of the service. Reconnect, so that it does now.
             self._end_stream()
         self._views[name].add(view)
         self._show({name})
@@ -259,9 +265,11 @@ class Feed:
             before = next(iter(self._views[name])).policy, self._mirror.defaults[name]
             self._mirror.put(name, listing)
             if (listing.policy.whole(), listing.defaults) != before:
-                # The read and the stream disagree about the policy. During an upgrade,
-                # they may come from replicas of different versions, and one version may
-                # not send policies. Start a new stream at the read's index.
+                # The list that we just read has another policy than the event stream
+                # gave us. That can happen during an upgrade: the read and the stream
+                # may come from replicas of different versions, and one version may not
+                # send policies at all. So start a new stream, beginning at the index of
+                # the read.
                 self._min_index = listing.index
                 self._reconnect()
 
@@ -304,9 +312,9 @@ class Feed:
             self._task.cancel()
             self._task = None
         elif views <= self._caches and not self._is_closed:
-            # The service has no views left, or only views that ``call`` uses as its
-            # cache. Reconnect, so that the registry stops counting the client as a
-            # caller of the service.
+            # The program no longer watches this service: any views that are left only
+            # serve as a cache (see ``_caches``). Reconnect, so that the registry stops
+            # counting this client as a caller of the service.
             self._end_stream()
 
     def _used(self) -> list[str]:
@@ -536,7 +544,8 @@ class Feed:
             return
         if response.status == 200 or response.status in _NO_SUCH_PATH:
             raise NoEvents(f"answered {response.status}, {response.content_type}")
-        # Fall back to polling, which asks for each service separately.
+        # A 403 means that the token may not discover some watched service. Raise
+        # NoEvents to switch to polling, which asks for each service separately.
         if response.status == 403:
             raise NoEvents("the token may not discover all of the watched services")
         if response.status == 400:
@@ -615,7 +624,11 @@ class Feed:
             self._confirm([name])
 
     def _confirm(self, names: Collection[str], age_s: float = 0.0) -> None:
-        """Record that a replica has confirmed these lists."""
+        """Record that these services' lists are current, according to a replica.
+
+        Their views then no longer count as loaded from disk, and the disk cache may
+        save the lists.
+        """
         for name in [name for name in self._saved_s if name in names]:
             del self._saved_s[name]
             for view in self._views[name]:
@@ -623,9 +636,10 @@ class Feed:
         self._disk.confirm(names, age_s)
 
     def _hold(self, name: str) -> None:
-        """Keep a service's instances for a while after polling has detected data loss.
+        """Keep showing a service's old instances for a while after a data loss.
 
-        The cluster has restarted empty, so its list may still lack running instances.
+        This is called when polling finds that the cluster has restarted empty. The
+        cluster's new list may then still lack instances that are running.
         """
         if self._mirror.hold(name, now_s()):
             self._handle_new_cluster()

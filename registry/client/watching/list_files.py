@@ -70,7 +70,11 @@ class SavedList(msgspec.Struct, frozen=True):
     confirmed_s: float = 0.0
 
     def listing(self) -> Listing:
-        """Return a Listing with index 0, so that a list from a replica replaces it."""
+        """Convert this saved list to a Listing.
+
+        The Listing gets the Raft index 0. So a list that arrives from a replica counts
+        as newer, and replaces the saved list.
+        """
         policy = self.policy or DEFAULT
         event = PolicyEvent(
             policy=self.policy,
@@ -92,7 +96,10 @@ def default_folder() -> str:
 
 
 class ListFiles:
-    """The files of one caller of one cluster. Each method may raise OSError."""
+    """Reads and writes the cache files that one caller keeps for one cluster.
+
+    Each method may raise OSError.
+    """
 
     def __init__(
         self, folder: Path, caller: str, max_age_s: float, cluster: Cluster

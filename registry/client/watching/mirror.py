@@ -45,8 +45,9 @@ MAX_BLOCK_BYTES = 256 * 1024 * 1024
 
 Address = tuple[str, int]
 Service = dict[Address, Entry]
-# An event's kind, the service and address that the event is about, and the instance or
-# policy that it carries (or None).
+# A parsed event, as a tuple of three values. The first is the event's kind. The second
+# says which service and address the event is about. The third is the instance or policy
+# in the event, or None.
 ParsedEvent = tuple[str, "_Head", Entry | PolicyEvent | None]
 # A policy, the time at which each instance began its slow start, and the addresses to
 # which a failover must not send calls (see ``Routing.vacated``).
@@ -84,8 +85,9 @@ class Mirror:
         self._block: list[Event] = []
         self._block_bytes = 0
         self._policies: dict[str, _KeptPolicy] = {}
-        # For each service: the policy defaults of the replica that sent the service's
-        # policy.
+        # For each service: the default values for the fields that its policy leaves
+        # unset. These defaults are settings of a replica, so we keep those of the
+        # replica that sent the policy.
         self.defaults: dict[str, Defaults] = {}
         self._stream_defaults = USUAL
         self._is_first_block = False
@@ -151,9 +153,10 @@ class Mirror:
         changed = self._apply(block, at, now_s if is_other else None)
         is_reset = any(kind == "reset" for kind, _, _ in block)
         changed |= self._apply_policies(block, at, has_all=is_first or is_reset)
-        # After ``restart``, leave ``last_id`` empty until a ``reset`` event arrives.
-        # Any block before that event still comes from the old stream, which may lack
-        # some services, so the next stream must not resume from it.
+        # ``restart`` empties ``last_id``, so that the next stream sends the whole
+        # state. That state begins with a ``reset`` event. Until that event arrives, any
+        # events still come from the old stream, which may lack some services. So do not
+        # store their ids: the next stream must not resume from there.
         if self.last_id or is_reset:
             self.last_id = event.id
         return changed
@@ -202,9 +205,11 @@ class Mirror:
         return True
 
     def release(self, now_s: float) -> set[str]:
-        """Drop the instances that ``hold`` has kept, once their time is up.
+        """Stop showing the instances from before the cluster lost its data.
 
-        Return the names of their services.
+        Those instances are kept for ``HELD_S``; see ``hold``. Before that time has
+        passed, this method does nothing. Return the names of the services whose old
+        instances were dropped.
         """
         if self._held_until_s is None or now_s < self._held_until_s:
             return set()
@@ -214,10 +219,11 @@ class Mirror:
     def _apply(
         self, block: list[ParsedEvent], at: int, new_cluster_s: float | None
     ) -> set[str]:
-        """Apply a block's instance events; return the names of the changed services.
+        """Apply the instance events in ``block``; return the changed services.
 
-        ``new_cluster_s`` is the current time if the block is the first of a new
-        cluster, else None.
+        A block is all the events of one log index, here ``at``. ``new_cluster_s`` is
+        normally None. If the block comes from another cluster than the previous block
+        did, ``new_cluster_s`` is the current time.
         """
         changed: set[str] = set()
         for kind, head, entry in block:
