@@ -87,7 +87,9 @@ async def listing_of(
             listing = decoded(routing, RoutingAnswer).listing(routing.index)
             return replace(listing, defaults=Defaults.parse(routing.defaults))
     elected = []
-    # ``Instance`` has no field ``elected``, so decode the response again.
+    # Find the instances that have won the service's election. The response says so in
+    # the field ``elected``, but our type ``Instance`` drops that field. So decode the
+    # response again, into a type that has the field.
     if any(LEADER in one.tags for one in instances):
         shown = decoded(answer, RoutingAnswer).instances
         elected = [one.service_id for one in shown if one.elected]
@@ -107,11 +109,14 @@ class Polling:
         on_new_cluster: Callable[[str], None],
         on_refused: Callable[[str, Refused], None] = lambda *_: None,
     ) -> None:
-        """Set the callbacks.
+        """Store the callbacks that receive the results of the queries.
 
-        Each query ends with a call of ``listed``, ``on_refused`` or ``lost``.
-        ``on_new_cluster`` is called before the first list from a cluster that has lost
-        its data.
+        Each query ends with a call of one callback: ``listed`` if the query got a list,
+        ``on_refused`` if the registry refused the query, or ``lost`` if the query
+        failed.
+
+        If the cluster has lost its data, ``on_new_cluster`` is called before the first
+        list from that cluster is passed on.
         """
         self._asker = asker
         self._listed = listed
@@ -126,7 +131,9 @@ class Polling:
 
         The registry records the client as a caller only of the services in ``used``.
         """
-        # Try longer waits again: the proxy or its settings may have changed.
+        # Earlier polling may have shortened the wait of blocking queries, because a
+        # proxy in front of the registry aborted long requests. That proxy or its
+        # settings may have changed since, so try a longer wait again.
         self._wait_s = min(WAIT_S, 2 * max(MIN_WAIT_S, self._wait_s))
         if len(names) > MAX_WAITING:
             self._wait_s = 0

@@ -27,14 +27,19 @@ from registry.client.watching.polling import InstanceList, listing_of
 from registry.client.watching.rechecks import Rechecks
 from registry.client.watching.view import View
 
-# A client that has no caller name gets a name when it registers. But many programs
-# watch other services before they register. So an unnamed client tells the registry,
-# for up to this long, not to record it as a caller. Otherwise the registry would show
-# the client twice for a day: once without its name, and once with it.
+# How long a client without a caller name waits to get one. During this wait, the client
+# asks the registry not to record it as a caller.
+#
+# The wait is needed because such a client gets its name when it registers, and many
+# programs watch other services before they register. Without the wait, the registry
+# would show the client twice for a day: once without its name, and once with it.
 NAME_WAIT_S = 10.0
-# Settings of ``refresh``. A list counts as fresh for FRESH_S after it was read.
-# REFRESH_WITHIN_S is the timeout of a refresh. After a failure, there is no refresh for
-# REFRESH_AGAIN_S, so that an outage of the registry delays few calls.
+# The times that ``ViewSource.refresh`` uses:
+#
+# - FRESH_S: how long a list counts as fresh after it was read.
+# - REFRESH_WITHIN_S: the timeout of one refresh.
+# - REFRESH_AGAIN_S: how long refreshes are skipped after one has failed. Because of
+#   this pause, an outage of the registry delays only a few calls.
 FRESH_S = 1.0
 REFRESH_WITHIN_S = 1.0
 REFRESH_AGAIN_S = 10.0
@@ -50,7 +55,11 @@ class ServicePage(msgspec.Struct):
 
 
 class ViewSource:
-    """Creates a client's views, and owns the feed that ``watch`` and ``call`` share."""
+    """Creates a client's views, which are live lists of a service's instances.
+
+    It also owns the ``Feed``, which receives changes from the registry and updates the
+    views. The client's methods ``watch`` and ``call`` share this one feed.
+    """
 
     def __init__(
         self,
@@ -85,10 +94,10 @@ class ViewSource:
 
     async def watch(self, name: str) -> View:
         """Watch a service. The client counts as a caller until the view is closed."""
-        # A client without a caller name may get one later, when it registers. The
-        # client can then reopen its stream under that name. But a single read cannot be
-        # renamed once the registry has recorded it. So an unnamed client asks the
-        # registry not to record its first read.
+        # If the client has no caller name yet, ask the registry not to record the first
+        # read of the service. The client may get a name later, when it registers. It
+        # can then reopen its event stream under that name. But the first read cannot be
+        # corrected in that way: it would stay recorded under an unnamed caller.
         is_unnamed = not self._caller.name
         view = await self._follow(name, is_cache=False, is_unnoted=is_unnamed)
         if is_unnamed and not view.instances:
@@ -99,9 +108,10 @@ class ViewSource:
         return await self._failovers.follow(view)
 
     async def cache(self, name: str) -> View:
-        """Follow a service for a cache.
+        """Return a live view of a service, for the client to keep between calls.
 
-        The registry records the client as a caller only for the first read.
+        The registry records the client as a caller when the list is first read. Unlike
+        with ``watch``, keeping the view open does not count as calling the service.
         """
         view = await self._follow(name, is_cache=True, is_unnoted=False)
         return await self._failovers.follow(view)
@@ -144,9 +154,11 @@ class ViewSource:
 
     @contextmanager
     def noting_refusals(self, name: str = "") -> Iterator[None]:
-        """Delete cached lists if a request in the block is refused.
+        """Delete lists from the disk cache if the registry refuses our token.
 
-        A 401 deletes all lists. A 403 deletes only the list of the service ``name``.
+        This applies to the requests inside the ``with`` block. After a 401 response,
+        all saved lists are deleted. After a 403 response, only the list of the service
+        ``name`` is deleted.
         """
         try:
             yield
@@ -181,7 +193,10 @@ class ViewSource:
         return bool(listing.entries or listing.policy.whole())
 
     async def peek(self, name: str) -> list[Instance]:
-        """Read a service's instances. The registry does not record us as a caller."""
+        """Read a service's instances once, without watching the service.
+
+        The registry does not record this client as a caller of the service.
+        """
         with unnoted():
             answer = await self._ask(name)
         return decoded(answer, InstanceList).instances

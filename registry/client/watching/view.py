@@ -91,15 +91,21 @@ def _tags_in(entries: Sequence[Entry]) -> set[Tags]:
 
 
 def _finder(known: set[Tags]) -> Callable[[Tags], bool]:
-    """Return a test of whether some single instance has all the wanted tags."""
+    """Return a function that tells whether an instance has the wanted tags.
+
+    ``known`` holds the tags of each instance. The function returns True only if one and
+    the same instance has all the wanted tags.
+    """
     return lru_cache(16)(lambda wanted: any(has_tags(own, wanted) for own in known))
 
 
 class _Plan(NamedTuple):
-    """The cached destinations for one kind of call, valid until ``inputs`` change.
+    """A cached plan of where one kind of call may be sent.
 
-    ``destinations`` lists them in the order in which they are tried, and ``by_name``
-    groups them by service.
+    A destination is a set of instances, either of this service or of a failover
+    service. ``destinations`` has them in the order in which they are tried, and
+    ``by_name`` groups them by service. The plan was computed from ``inputs``, and is
+    valid until those values change.
     """
 
     inputs: object
@@ -139,7 +145,11 @@ class Freshness:
             _log.warning("The registry pushes changes again")
 
     def connecting(self) -> None:
-        """Record that no change can arrive until ``heard`` is called."""
+        """Record that the client is opening a new event stream.
+
+        Changes cannot arrive meanwhile, so the lists count as growing older until
+        ``heard`` is called.
+        """
         self._heard_s, self._is_live = self._clock() - self._silent_s(), False
 
     def lost(self) -> None:
@@ -192,14 +202,18 @@ class View:
         self._changed = asyncio.Event()
         self._router = Router(name, random.random)
         self._last_plan: _Plan | None = None
-        # Reentrant: the garbage collector may end an abandoned call at any moment.
+        # The lock must be reentrant. The garbage collector may end an abandoned call at
+        # any moment, even while this thread holds the lock, and ending a call takes the
+        # lock, too.
         self._lock = threading.RLock()
         # The tags of each healthy instance.
         self._tags: set[Tags] = set()
         self._has = _finder(self._tags)
-        # Until this time, a missing tag may be moving to another instance, so calls
-        # that need the tag wait for it. A new view also starts with this wait, as it
-        # may be created during a handover.
+        # The end of the current handover. A handover is the short time in which a tag,
+        # such as ``leader``, may be moving from one instance to another. During a
+        # handover, a call that needs a missing tag waits for an instance to get that
+        # tag. A new view starts with a handover period, as it may be created in the
+        # middle of one.
         self._hand_over_ends_s = time.monotonic() + HAND_OVER_S
         # The condition wakes the threads that wait for a tag, and the event wakes the
         # asyncio tasks that wait for a tag.
@@ -207,9 +221,10 @@ class View:
         self._retagged_event = asyncio.Event()
         # The remaining attributes are for other modules of the library.
         self.policy: Policy | None = None
-        # Both attributes hold the policy's retry settings, or None. ``retry`` is set if
-        # the policy's retry budget applies. ``retry_rules`` is set only if the policy
-        # also decides which calls are retried.
+        # The policy's retry settings, for two purposes. ``retry`` has them if the
+        # policy's retry budget applies, and is None otherwise. ``retry_rules`` has them
+        # if the policy also decides which calls are retried, and is None if callers use
+        # their own rules.
         self.retry: Retry | None = None
         self.retry_rules: Retry | None = None
         self.breaker = DEFAULT.breaker
@@ -223,20 +238,22 @@ class View:
         self.half_open_s = 0.0
         # When the view was made, and when the last call to the service began.
         self.opened_s, self.called_s = time.monotonic(), -math.inf
-        # After this time, the list must be read again before it is used. This matters
-        # only if the event loop's thread may be paused, as under uWSGI.
+        # The time until which the list counts as fresh. After that, the list must be
+        # read again before it is used. This matters only where the event loop's thread
+        # may be paused, as under uWSGI, because a paused thread receives no changes.
         self.fresh_until_s = 0.0
-        # The arguments of the latest call of ``update``, and the failover services
-        # named by the policy in that call.
+        # ``_latest`` holds the arguments of the latest call of ``update``. ``failover``
+        # holds the names of the failover services in that call's policy.
         self._latest: _Update = (), None, (), USUAL
         self.failover: tuple[str, ...] = ()
-        # True while a new policy is held back until the views of its failover services
-        # have loaded.
+        # True while we keep using the previous policy, because the instance lists of
+        # the new policy's failover services have not loaded yet.
         self.holds_policy = False
         # The views of the policy's failover services; ``Failovers`` keeps them.
         self.standbys: tuple[View, ...] = ()
-        # Set when a pick finds no instance, or must fall back to instances that are not
-        # ready. ``Failovers`` then retries failover services that it could not read.
+        # Set to True when a pick finds no instance, or has to use a last resort such as
+        # an ejected instance. This tells ``Failovers`` that calls need the failover
+        # services, so it tries again to read those that it could not read before.
         self.has_run_out = False
         # Called when the names of the failover services change, and when the view
         # closes.
@@ -252,8 +269,8 @@ class View:
         # Called from any thread when a call has failed. The argument is the service's
         # name.
         self.on_failure: Callable[[str], None] = lambda _: None
-        # The Unix time at which a replica last confirmed a list that was loaded from
-        # disk. None if the list does not come from disk.
+        # If the list was loaded from disk: the Unix time at which a replica last
+        # confirmed that list. For any other list, this is None.
         self.saved_s: float | None = None
 
     def __repr__(self) -> str:
@@ -400,9 +417,11 @@ class View:
         return plan
 
     async def await_hand_over(self, tags: Tags, wait_s: float) -> None:
-        """Wait for an instance with these tags.
+        """Wait until an instance has these tags, for at most ``wait_s``.
 
-        ``choose`` does the same kind of wait, but blocks its thread.
+        This waits only during a handover, when the tags may be moving from one instance
+        to another. It is the asyncio version of the wait in ``choose``, which blocks
+        its thread.
         """
         wait_s = min(wait_s, self._hand_over_left_s())
         if wait_s > 0 and not self._has(tags):
@@ -423,7 +442,12 @@ class View:
         attributes: Mapping[str, object] | None,
         tags: Tags = (),
     ) -> Callable[[Instance], bool]:
-        """Return a test of whether this call may go to a given half-open instance."""
+        """Return a function that tells where this call may be a trial call.
+
+        The function takes an ejected instance that waits for a trial call (a half-open
+        instance). It returns True if the call with these options may go to that
+        instance.
+        """
         with self._lock:
             router = self._router
             router.callee()
@@ -474,7 +498,11 @@ class View:
         return text
 
     def _in_other_case(self, tags: Tags) -> str:
-        """Return a tag of the service whose lower-case form is in ``tags``, or ""."""
+        """Find a tag that the caller wants, but has written in lower case.
+
+        For example, return "Blue" if an instance has that tag and ``tags`` has "blue".
+        Return "" if there is no such tag.
+        """
         own = (tag for some in self._tags for tag in some)
         return next((t for t in own if t not in tags and t.lower() in tags), "")
 
@@ -520,10 +548,11 @@ class View:
         entries: Sequence[Entry] | None = None,
         defaults: Defaults = USUAL,
     ) -> None:
-        """Replace the list with a newer one. ``routing`` is None without a policy.
+        """Replace the list of instances with a newer one.
 
-        ``entries`` also has the unlisted instances, because a pick by tag can select
-        them.
+        ``routing`` is None if the service has no policy. ``instances`` has the listed
+        instances. ``entries`` has the unlisted instances, too, because a pick by tag
+        can select them.
         """
         if entries is None:
             entries = (routing or Routing.of(instances)).entries
@@ -563,7 +592,7 @@ class View:
         former.set()
 
     def release_policy(self) -> None:
-        """Stop holding back the newest policy, and apply it."""
+        """Apply the newest policy, which ``holds_policy`` has delayed so far."""
         self.holds_policy = False
         self.update(*self._latest)
 

@@ -62,7 +62,12 @@ def down_names(context: Context, param: Parameter, incomplete: str) -> list[str]
 
 
 def dismissable_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest the names from ``down_names``, plus services that have lost instances."""
+    """Suggest the services whose problems `registry dismiss` can end.
+
+    Start with the names from ``down_names``. Then add or remove each service for which
+    the registry says whether it can be dismissed. This adds services that have lost
+    instances, for example.
+    """
     found = _ask_or_none(context, path_of("states", limit=MAX_OUTAGES), HealthList)
     states = found.services if found else ()
     names = {*down_names(context, param, incomplete)}
@@ -79,7 +84,11 @@ def expected_names(context: Context, param: Parameter, incomplete: str) -> list[
 
 
 def called_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest all names that may have callers."""
+    """Suggest the names that callers may be looking up.
+
+    These are the registered services, the services that are down, and the unknown names
+    that callers ask for.
+    """
     found = _registered(context, incomplete)
     return sorted({*found, *down_names(context, param, incomplete)})
 
@@ -101,9 +110,11 @@ def _registered(context: Context, incomplete: str) -> list[str]:
     found = _names_after(context, _just_before(incomplete), incomplete, limit=MAX_SHOWN)
     if len(found) < MAX_SHOWN:
         return found
-    # A shell inserts the common prefix of all suggestions. Because of the limit
-    # MAX_SHOWN, we may have missed a name that matches the typed text, but lacks that
-    # common prefix. If so, fetch that name too, or the shell would insert too much.
+    # The list was cut off at MAX_SHOWN names. That can mislead the shell, which
+    # completes the typed text up to the common prefix of all suggestions: the names
+    # that we got may share a longer prefix than all matching names do. So look for a
+    # further name that matches the typed text but lacks that prefix, and suggest it
+    # too.
     while (common := os.path.commonprefix(found)) != incomplete:  # noqa: RUF071
         other = _names_after(context, common + LAST, incomplete, limit=1)
         if not other:
@@ -145,10 +156,14 @@ def machine_names(context: Context, param: Parameter, incomplete: str) -> list[s
 
 
 def lock_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
-    """Suggest locks and elections that are held, or in their lock delay."""
-    # The API requires ``after`` to be a valid name, so use the typed text without its
-    # last character. This shorter text sorts before every name that begins with the
-    # typed text.
+    """Suggest the names of the locks and elections that are not free.
+
+    Such a lock is either held or delayed. A lock is delayed if it was taken from its
+    holder, and cannot be granted again yet.
+    """
+    # The API lists the names that sort after the parameter ``after``, which must itself
+    # be a valid lock name. So pass the typed text without its last character. That text
+    # sorts before every name that begins with the typed text.
     path = path_of("locks", after=incomplete[:-1] or None)
     return _some((one.name for one in _ask(context, path, LockList).locks), incomplete)
 
@@ -207,9 +222,11 @@ def _names_after(
 
 
 def _some(names: Iterable[str], incomplete: str) -> list[str]:
-    """Shorten a long list of names, but keep the prefix common to all of them.
+    """Return at most MAX_SHOWN of the names that begin with the typed text.
 
-    That prefix does not grow, because the first and the last name are kept.
+    If there are more, the last name in sort order is kept along with the first ones.
+    The shortened list then has the same common prefix as the full list, so the shell
+    does not complete too much.
     """
     found = sorted({name for name in names if name.startswith(incomplete)})
     return found if len(found) <= MAX_SHOWN else [*found[: MAX_SHOWN - 1], found[-1]]
@@ -218,8 +235,8 @@ def _some(names: Iterable[str], incomplete: str) -> list[str]:
 def _ask[T](context: Context, path: str, wanted: type[T]) -> T:
     """Ask all replicas at once to save time, and return the first response."""
     typed = _typed(context)
-    # A group such as `policy NAME` has no --url option, so read the environment
-    # variable here.
+    # Read the URL's environment variable ourselves. Click reads it only for a command
+    # with a --url option, and a command group such as `policy NAME` has no such option.
     given = typed.get("url") or os.environ.get(URL_SETTING) or DEFAULT_URL
     with context.scope(), login_files.in_use(typed):
         allow_login(True)
@@ -253,7 +270,8 @@ def _first_answer[T](urls: list[str], path: str, wanted: type[T]) -> T:
 
     pool = ThreadPoolExecutor(len(urls))
     questions = [pool.submit(ask_one, url) for url in urls]
-    # A request's own timeout covers neither its DNS lookup nor a slow response body.
+    # Limit the total wait here. The timeout of each request is not enough, as it covers
+    # neither the DNS lookup nor a slow response body.
     for asked in as_completed(questions, ANSWER_TIMEOUT_S):
         if asked.exception() is None:
             break

@@ -256,7 +256,10 @@ def _with_known_options(line: _Line) -> tuple[str, ...] | None:
 
 
 def _begins_with_name(command: click.Command, arguments: Sequence[str]) -> bool:
-    """True for a line like `token remove shop`, where click reads a name as a file."""
+    """True if the user seems to have left out `--name` before a token's name.
+
+    In `token remove shop`, for example, click takes "shop" for a file name.
+    """
     if not arguments or any(word.startswith("--name") for word in arguments):
         return False
     first = arguments[0]
@@ -265,7 +268,10 @@ def _begins_with_name(command: click.Command, arguments: Sequence[str]) -> bool:
 
 
 def _missing(command: click.Command, arguments: Sequence[str]) -> list[str] | None:
-    """Return placeholders for missing arguments. None if there are too many words."""
+    """Return placeholders, such as NAME, for the required values not typed.
+
+    Return None if the user has typed more arguments than the command takes.
+    """
     if "--help" in arguments:
         return []
     context = command.make_context(

@@ -23,7 +23,11 @@ LOOPBACK = "127.0.0.1"
 
 
 class _InWords:
-    """Shows a range in words. Click would show ``FLOAT RANGE`` and ``1<=x<=9.0``."""
+    """A mixin for Click's range types that shows the range in plain words.
+
+    The help then says ``NUMBER`` and ``1 to 9``, where Click would say ``FLOAT RANGE``
+    and ``1<=x<=9.0``.
+    """
 
     min: Any
     max: Any
@@ -66,7 +70,11 @@ class _InSeconds(_InWords):
         return f"{number:g}s"
 
     def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
-        """Parse a duration as seconds. Click reports a value that is not a number."""
+        """Convert a duration such as 5m to seconds.
+
+        A value that is not a duration is passed to Click unchanged, and Click reports
+        the error.
+        """
         number = scalars.seconds(value) if isinstance(value, str) else None
         text = value if number is None else f"{number:.15g}"
         return super().convert(text, param, ctx)  # type: ignore[misc]
@@ -76,7 +84,10 @@ class Seconds(_InSeconds, click.FloatRange):
     """A range of seconds."""
 
     def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
-        """Replace Click's unhelpful "not a valid float range" for a wrong unit."""
+        """Convert a duration, with a helpful error if it cannot be parsed.
+
+        For a wrong unit, Click's own error would only say "not a valid float range".
+        """
         try:
             return super().convert(value, param, ctx)
         except click.BadParameter:
@@ -86,9 +97,10 @@ class Seconds(_InSeconds, click.FloatRange):
 
 
 class LockTtl(Seconds):
-    """A lock's TTL. A value that is too long gets an explanation.
+    """The type of an option that sets a lock's TTL.
 
-    The error message says that the TTL need not cover the whole job.
+    If the value exceeds the maximum, the error explains that the TTL need not cover the
+    whole job, because the lock is renewed.
     """
 
     def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:

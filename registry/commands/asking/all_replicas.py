@@ -168,7 +168,11 @@ class ClusterState:
 
     @property
     def views(self) -> list[tuple[Cluster, Member]]:
-        """Pairs of a status from ``witnesses`` and a member that this status lists."""
+        """What each replica reports about each member.
+
+        In each pair, the first item is the status of a reporting replica (one of
+        ``witnesses``). The second item is one member, as that replica sees it.
+        """
         return [(status, one) for status in self.witnesses for one in status.members]
 
     @property
@@ -404,9 +408,10 @@ def metrics_of(
 def with_addresses(
     reasons: Mapping[str, str], places: Mapping[str, Place]
 ) -> dict[str, str]:
-    """Add the address that we tried to each failure reason.
+    """Append "(tried URL)" to the reason why each replica's request failed.
 
-    The address is not added if the replica refused us.
+    A reason stays unchanged if the replica's URL is unknown, or if we reached the
+    replica and it refused our request.
     """
     return dict(reasons) | {
         node_id: f"{text} (tried {places[node_id].url})"
@@ -535,20 +540,24 @@ def _refused(url: str, answer: JsonAnswer, token: Authorization) -> Replica:
 
 
 def _ask_member(member: Member, ask_one: Callable[[Place], Replica]) -> Replica:
-    """Ask a member at its advertised URL, and then at the host of its Raft address.
+    """Ask a member for its status, at up to two addresses.
 
-    A replica in a container may advertise a loopback port that is published on its
-    host. From other containers, that address does not reach the replica.
+    First try the URL that the member advertises. If that fails and is a loopback URL,
+    try the host of the member's Raft address.
+
+    The second try is for a replica in a container. Such a replica may advertise a
+    loopback address whose port is published on the container's host. From other
+    containers, that address does not reach the replica.
     """
     first = _as_member(member.node_id, ask_one(_place_of(member)))
     second_url = _second_url(member)
     if first.status or not second_url:
         return first
     second = _as_member(member.node_id, ask_one(Place(second_url)))
-    # If both addresses fail, normally report the first failure. But report the second
-    # failure if two conditions hold. One: the second host name resolves on this
-    # machine. Two: the first address was missing, or led to a closed port of this
-    # machine.
+    # If both addresses fail, choose which failure to report. Normally it is the first.
+    # But the first failure says little if there was no first address, or if that
+    # address led to a closed port of this machine. Then report the second failure,
+    # unless the second host name does not even resolve here.
     is_known = not second.reason.startswith(UNKNOWN_HOST)
     is_better = is_known and (not first.url or first.reason == NOT_LISTENING)
     return second if second.status or is_better else first
@@ -561,14 +570,16 @@ def _as_member(node_id: str, answer: Replica) -> Replica:
 
 
 def _second_url(member: Member) -> str:
-    """For a member with a loopback URL, make a URL from the host of its Raft address.
+    """Return a second URL to try for a member that advertises a loopback URL.
 
-    Empty if the member's URL is not a loopback URL, or if its Raft address is a
-    loopback address, too.
+    The second URL uses the host of the member's Raft address. Return "" if the
+    advertised URL is not a loopback URL, or if the Raft address is a loopback address,
+    too.
     """
     own, url = own_replica.settings(), urlsplit(member.http)
-    # A replica that is refused by its peers does not know their Raft addresses, so fall
-    # back on the local settings.
+    # The replica that told us about this member may not know the member's Raft address.
+    # That happens if the replica's peers refuse it. In that case, take the address from
+    # the local settings.
     raft = split_host_port(member.raft) or own.cluster.peers.get(member.node_id)
     if not raft or is_loopback(raft[0]) or not is_loopback(url.hostname or "localhost"):
         return ""

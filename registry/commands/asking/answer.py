@@ -49,7 +49,10 @@ class JsonAnswer:
 
     @property
     def refusal(self) -> Problem:
-        """The problem document. Its code is empty if the body is something else."""
+        """The body, parsed as the registry's JSON error (a problem document).
+
+        If the body is not such an error, the result has an empty ``code``.
+        """
         try:
             return self.read(Problem)
         except Unavailable:
@@ -102,10 +105,11 @@ def read_as[T](document: object, kind: type[T]) -> T:
 
 
 def as_sent(value: object, sent: object) -> object:
-    """Convert ``value`` to JSON, and restore the fields that parsing dropped.
+    """Convert a parsed response back to JSON, without losing unknown fields.
 
-    ``sent`` is the JSON from which ``value`` was parsed. It may have fields that our
-    types lack. Lists of services in ``value`` may have been filtered since the parsing.
+    ``value`` was parsed from the JSON ``sent``. Parsing drops the fields that our types
+    do not have, so this function copies them back from ``sent``. That also works if
+    services have been filtered out of the lists in ``value`` since the parsing.
     """
     return _merged(msgspec.to_builtins(value), sent)
 

@@ -89,9 +89,11 @@ def write_key(
 ) -> bool:  # fmt: skip
     """Set a key, or delete it if ``value`` is None.
 
-    Returns False if the key's index is no longer ``index``. Without ``index``, the key
-    is read first. In that case, ``flags=None`` keeps the key's flags, and a locked key
-    is changed only with ``force``.
+    With ``index``, the write happens only if the key still has that index, which means
+    that it has not changed. Otherwise the result is False.
+
+    Without ``index``, this function reads the key first. Then ``flags=None`` keeps the
+    key's current flags, and a locked key is changed only with ``force``.
     """
     method = "DELETE" if value is None else "PUT"
     for _ in range(MAX_TRIES):
@@ -124,13 +126,19 @@ def write_batch(urls: list[str], batch: list[StoredKey]) -> bool:
         return write_key(urls, one.key, one.value, flags=one.flags, index=one.index)
     if _transact(urls, "cas", batch) is not None:
         return True
-    # An earlier try may have worked, and its response was lost.
+    # The transaction failed because a key has changed. But we may have changed it
+    # ourselves, in an earlier try whose response was lost. So check whether the stored
+    # values are ours.
     now = read_keys(urls, (one.key for one in batch))
     return all(one.has_content_of(now.get(one.key)) for one in batch)
 
 
 def delete_batch(urls: list[str], batch: list[StoredKey]) -> bool:
-    """Delete a batch atomically. Return False if a key exists with another index."""
+    """Delete a batch of keys atomically.
+
+    Return False if one of the keys still exists, but has changed since it was read (its
+    index differs).
+    """
     return _transact(urls, "delete-cas", batch) is not None
 
 
@@ -156,7 +164,11 @@ def _operation(verb: str, one: StoredKey) -> object:
 
 
 def _transact(urls: list[str], verb: str, batch: list[StoredKey]) -> list[Any] | None:
-    """Return the results, or None if an index did not match."""
+    """Apply the operation ``verb`` to all keys of a batch, in one transaction.
+
+    Return the results of the operations. Return None if the transaction failed because
+    a key no longer had the index that we sent.
+    """
     answer = _ask(urls, "PUT", "/v1/txn", [_operation(verb, one) for one in batch])
     result = cast("dict[str, Any]", answer.field("result"))
     for error in result["Errors"] or ():
@@ -194,19 +206,25 @@ def _ask(urls: list[str], method: str, path: str, body: object) -> JsonAnswer:
 
 
 def _as_native(response: HTTPResponse) -> tuple[int, bytes]:
-    """Turn a response of Consul's API into a JSON object, or a problem document."""
+    """Translate a response of Consul's API into the form that ``ask`` expects.
+
+    Returns an HTTP status and a body. A success becomes a JSON object with the fields
+    ``index`` and ``result``. An error becomes the registry's usual JSON error.
+    """
     status, headers = response.status, response.headers
     content = read_answer(response, MAX_JSON_BYTES)
     if response.length:
         raise IncompleteRead(b"")
     code, index = headers["X-Registry-Code"], headers["X-Consul-Index"]
     warning = headers["X-Registry-Warning"]
-    # Only a 404 without a code or a warning means "no such key".
+    # A plain 404 means "no such key". But if the 404 has one of the two headers above
+    # (the registry's error code or a warning), treat it as "not permitted".
     if status == 404 and (code or warning):
         status, code, content = 403, NotPermitted.code, content or warning.encode()
     if code:
-        # Consul's API uses 500 for every temporary failure. Unless the code says
-        # otherwise, map it to 504, because a write may have taken effect.
+        # Consul's API uses the status 500 for every temporary failure. If the
+        # registry's error code is in _STATUSES, use the status from there. Otherwise
+        # use 504, which tells ``ask`` that a write may have taken effect.
         status = _STATUSES.get(code, 504) if status == 500 else status
         detail = content.decode(errors="replace")
         problem = {"status": status, "code": code, "detail": detail}

@@ -8,8 +8,8 @@ import re
 
 from registry.wire.cluster import Cluster, Member, TroubleCode, WaitingCode
 
-# If ``waiting_for`` starts with one of these phrases, the first such phrase gives the
-# code.
+# Maps the beginning of a replica's ``waiting_for`` text to its ``waiting_code``. If
+# several phrases match, the first one wins.
 _WAITING = {
     "all members, to found the cluster": WaitingCode.FOUNDING,
     "more members of its cluster": WaitingCode.MORE_MEMBERS,
@@ -23,7 +23,11 @@ _CERTIFICATES = {
 
 
 def add_codes(status: Cluster) -> None:
-    """Fill in the codes that an older replica did not send."""
+    """Add the machine-readable codes that an older replica's status lacks.
+
+    These are ``waiting_code`` and each member's ``trouble_codes``. They are derived
+    from the texts ``waiting_for`` and ``trouble``.
+    """
     codes = (c for start, c in _WAITING.items() if status.waiting_for.startswith(start))
     status.waiting_code = status.waiting_code or next(codes, "")
     for member in status.members:
@@ -43,7 +47,8 @@ def _add_trouble_codes(member: Member) -> None:
             if why.startswith("it has expired"):
                 codes.append(TroubleCode.CERTIFICATE_EXPIRED)
             return
-    # Skip the address at the start of the text, as a host such as hockey:8101 would
-    # match "key". The text about a test connection does not start with an address.
+    # Look for the words "key" and "certificate" only after the "HOST:PORT: " that
+    # usually starts the text. Otherwise a host such as hockey:8101 would match "key". A
+    # text about a test connection has no address at its start.
     if re.search("key|certificate", text.split(": ", 1)[-1]):
         codes.append(TroubleCode.NOT_AUTHENTICATED)

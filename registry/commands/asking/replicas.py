@@ -105,9 +105,10 @@ def target_options[F: Callable[..., object]](
 ) -> F:
     """Add the options and error handling that a command needs to reach a cluster.
 
-    The command gets ``--url``, ``--token-file``, ``--ca-file`` and ``--output``, and
-    prints a notice during long waits. Its errors mention a missing leader. Arguments
-    that are empty or not UTF-8 are refused.
+    The command gets the options ``--url``, ``--token-file``, ``--ca-file`` and
+    ``--output``. It prints a notice during long waits. If it fails because the cluster
+    has no leader, its error message says so. Arguments that are empty or not UTF-8 are
+    refused.
     """
 
     @wraps(command)
@@ -165,9 +166,10 @@ def _explained(error: CommandFailed, url: str) -> CommandFailed:
             f"the cluster has no leader: {error.message}", error.problem
         )
         return explained.with_hint(f"try: {login_files.command_line('doctor')}")
-    # The client library's errors do not say how to give a token to a command. So add a
-    # hint, unless the message already names a token option. The substring below matches
-    # both --token-file and the option for the token of a sync's source.
+    # If the error is about a missing token, add a hint on how to pass a token, because
+    # the client library's errors do not say that. Skip the hint if the message already
+    # names a token option. Searching for "-token-file" finds both --token-file and the
+    # option for the token of a sync's source, such as --from-token-file.
     is_explained = "-token-file" in error.message
     if f"({TokenRequired.code})" not in error.message:
         return error
@@ -228,12 +230,16 @@ def parse_urls(text: str, name: str = "--url") -> list[str]:
 
 
 def authorization_for(urls: Iterable[str]) -> Authorization:
-    """Read the token for these replicas. Raises WrongSetting if it cannot be used.
+    """Read the token, and decide which of these replicas may receive it.
 
-    ``urls`` must include the member addresses that the replicas have reported. If any
-    address uses https, the token is not sent to the plain http addresses. The exception
-    is an http address that already got the token with the command's first request. An
-    empty string in ``urls`` stands for an unknown address, and is ignored.
+    If any address in ``urls`` uses https, the token is not sent to the plain http
+    addresses. The exception is an http address that already got the token with the
+    command's first request.
+
+    So ``urls`` must also include the member addresses that the replicas have reported.
+    An empty string stands for an unknown address, and is ignored.
+
+    Raises WrongSetting if the token cannot be used.
     """
     memory, known = _command_memory(), [url for url in urls if url]
     try:
@@ -270,7 +276,9 @@ def _use_login(urls: list[str]) -> bool:
     if own_replica.admin_socket(own_replica.settings(), urls[0]):
         return False
     in_use = saved.LoginInUse(login, lambda url: _login_options(url).cluster)
-    # Renew the login now, or a slow token issuer would look like a slow replica.
+    # If the login needs renewal, renew it now, before the first request to a replica.
+    # Otherwise the renewal would be part of that request, and a slow login provider
+    # (the token's issuer) would look like a slow replica.
     if login.is_due() or login.has_expired():
         with suppress(*FAILURES):
             try:
@@ -338,7 +346,8 @@ def _probe_all(asked: list[str], urls: list[str]) -> dict[str, JsonAnswer | str]
         probes = {url: pool.submit(look, url) for url in asked}
     except RuntimeError:  # The command is exiting.
         return {}
-    # A request's own timeout does not cover its DNS lookup.
+    # Limit the total wait here. The timeout of each request is not enough, as it does
+    # not cover the DNS lookup.
     wait(probes.values(), LOOK_S)
     pool.shutdown(wait=False)
     return {url: one.result() if one.done() else SILENT for url, one in probes.items()}

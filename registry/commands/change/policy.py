@@ -72,8 +72,9 @@ MAX_CHARS = 64 * 1024
 # The most bytes to read from a file. A character can take up to four bytes.
 MAX_FILE_BYTES = 4 * MAX_CHARS
 SETTING = "(the registry's setting)"
-# Subcommands that can also be service names: in existing scripts, `policy reset
-# history` resets a service called "history".
+# Names of subcommands that may also be the name of a service. For example, existing
+# scripts use `policy reset history` to reset the policy of a service called "history",
+# and that must keep working.
 ALSO_NAMES = ("history", "undo")
 SHOW_OPTIONS = ("--url", "--token-file", "--ca-file", "--output", "--all")
 NOT_RECORDED = "former policies are kept only after `registry upgrade finalize`"
@@ -98,7 +99,11 @@ class _PolicyGroup(click.Group):
     def shell_complete(
         self, context: click.Context, incomplete: str
     ) -> list[CompletionItem[str]]:
-        """Suggest service names after a subcommand, and subcommands after a NAME."""
+        """Suggest the second word, for either order of NAME and subcommand.
+
+        If the user typed a subcommand first (`policy edit`), suggest service names. If
+        the user typed a NAME first (`policy shop`), suggest subcommands.
+        """
         from click.shell_completion import CompletionItem
 
         if context.params.get("name") not in self.commands:
@@ -184,9 +189,11 @@ def set_(
       registry policy shop set policy.json
     """
     try:
-        # `set` replaces the current policy, whatever it is, and the file may hold the
-        # policy of another service. That is why ``parsed`` drops the fields
-        # ``position`` and ``service_name``.
+        # The file may be a saved response, with the fields ``position`` and
+        # ``service_name``. ``parsed`` drops both fields. With ``position``, the write
+        # would fail if the policy has changed since, but `set` replaces the policy in
+        # any case. And ``service_name`` may name another service, whose policy is being
+        # copied.
         document = parsed(decode(file.read(MAX_FILE_BYTES)))
     except ValueError as error:
         name = getattr(file, "name", "<stdin>")
@@ -238,7 +245,8 @@ def reset(url: str, output: str) -> None:
 
     path = path_of("services", _name(), "policy")
     answer = ask(urls, "DELETE", path, has="service_name", read=read)
-    # If the request was retried, the first try may have removed the policy.
+    # If the request was retried, do not trust a response that says "nothing changed":
+    # the first try may have removed the policy.
     is_unchanged = changed == "false" and not answer.repeated
     unchanged_text = f"nothing changed: {_name()} has no policy of its own"
     if is_unchanged and is_terminal() and output != "json":
@@ -336,7 +344,9 @@ def edit(url: str, output: str) -> None:
         offered = commented(comments) + text
         edited = click.edit(offered, extension=".json", require_save=False) or ""
         text = uncommented(edited)
-        # If the last line has no newline, editors and click add one.
+        # Stop if the user changed nothing, or left the text empty. Ignore whitespace at
+        # the end, because editors and click add a newline to a last line that lacks
+        # one.
         if edited.rstrip() == offered.rstrip() or not text.strip():
             break
         try:
@@ -443,10 +453,13 @@ def _done(answer: JsonAnswer, output: str, what: str) -> None:
 
 
 def _with_release(urls: list[str], document: Document) -> Document:
-    """Add the split of the present release, if there is one. Raises CommandFailed.
+    """Add the traffic split of the current canary release to a new policy.
 
-    The result includes the ``position`` of the stored policy. The write is conditional
-    on that position, so it is refused if the split changes meanwhile.
+    If there is no release, no split is added. In both cases the result includes the
+    ``position`` of the stored policy, which identifies that policy's version. The
+    registry then refuses the write if the stored split changes meanwhile.
+
+    Raises CommandFailed.
     """
     answer = _ask(urls, "GET", consistent="true")
     position: Document = {"position": answer.read(PolicyHeader).position}
@@ -457,10 +470,13 @@ def _with_release(urls: list[str], document: Document) -> Document:
     wanted = rules.read(document, _name())
     if isinstance(wanted, list):
         raise CommandFailed("\n  ".join([INVALID, *wanted]), code=InvalidPolicy.code)
-    # Accept the file in three cases: it has no default route, its default route is the
-    # release's own route, or its default route is the one that the release replaced.
-    # The release's split keeps the conditions of the replaced route, so we rebuild that
-    # route from them.
+    # The release's split is going to replace the file's default route (the route
+    # without a match). Allow that in three cases:
+    #
+    # - The file has no default route.
+    # - The file's default route is the release's own route.
+    # - The file's default route is the one that the release replaced. We rebuild that
+    #   route from its conditions, which the split has kept.
     if default_route(wanted) not in (None, route, Route(subset=split.conditions)):
         raise CommandFailed(
             "nothing was changed: the file's route without a match conflicts with the"
@@ -488,7 +504,11 @@ def _report_shares(urls: list[str], document: Document) -> None:
 
 
 def _warn_of_canary(urls: list[str]) -> None:
-    """Warn if an undo has restored a canary, because no command is watching it."""
+    """Warn if an undo has restored a policy in which a canary gets calls.
+
+    The user needs to know, because no `registry canary` command is watching that canary
+    to roll it back.
+    """
     with suppress(CommandFailed):
         canary = CanaryClient(urls, _name()).read().canary
         if canary is not None and canary.phase == ReleasePhase.RUNNING:
@@ -499,7 +519,11 @@ def _warn_of_canary(urls: list[str]) -> None:
 
 
 def _preview_if_possible(urls: list[str], document: Document) -> PolicyPreview | None:
-    """Preview a policy. None if it has no routes and no failover, or on an error."""
+    """Ask the registry where the calls would go under this policy.
+
+    Return None if the policy has neither routes nor a failover, or if the request
+    fails.
+    """
     if document.get("routes") or document.get("failover"):
         # The replica may be older, or the token may lack the `discover` permission.
         with suppress(CommandFailed):
@@ -516,7 +540,11 @@ def _warn_if_unknown(urls: list[str]) -> None:
 
 
 def _unknown(urls: list[str]) -> list[str]:
-    """Return a warning if the service is unknown, as its name may be mistyped."""
+    """Return a list with a warning if the service's name may be mistyped.
+
+    That is the case if the registry does not know the service. Otherwise the list is
+    empty.
+    """
     if is_known(urls, _name()):
         return []
     known = callers_of(urls, _name())

@@ -45,7 +45,11 @@ def share_lines(preview: PolicyPreview, *, is_compared: bool) -> Iterator[str]:
 
 
 def undoable(changes: Sequence[ChangeOfPolicy]) -> list[int]:
-    """Return the list positions of the changes that `undo N` counts, newest first."""
+    """Return the indexes in ``changes`` of the changes that can be undone.
+
+    They are ordered newest first, as `undo N` counts them. Changes that the registry
+    made automatically are left out, and so is the oldest entry.
+    """
     return [place for place, one in enumerate(changes[:-1]) if not one.is_automatic]
 
 
@@ -72,7 +76,11 @@ def _share(one: VersionShare, *, is_compared: bool) -> str:
 
 
 def _pct(pct: float) -> str:
-    """Round a share, but never to 0 % or 100 %."""
+    """Format a percentage, rounded to one decimal place.
+
+    Values below 1 and above 99 keep more digits, so that they do not look like 0 % or
+    100 %.
+    """
     return f"{round(pct, 1) if 1 <= pct <= 99 else pct:g} %"
 
 

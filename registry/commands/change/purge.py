@@ -73,9 +73,9 @@ def purge(
 
     answer = ask("GET", "selected")
     found = answer.read(PurgePreview)
-    # Leaked names usually end in a number, and often share their prefix with real
-    # names. So by default, do not purge the names without a number, provided that they
-    # are a minority of the selected names.
+    # Protect real names that share the prefix of the leaked names. Leaked names usually
+    # end in a number, such as job-4711. So by default, if fewer than half of the
+    # selected names lack a number, keep those names and purge just the numbered ones.
     kept = found.unnumbered
     if numbered or (numbered is None and 0 < 2 * kept.count < found.selected.count):
         query["numbered"] = True

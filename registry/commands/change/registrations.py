@@ -101,9 +101,10 @@ def deregister(service_id: str, url: str, output: str, *, every: bool) -> None:
 
 
 def _has_ended(urls: list[str], service_id: str) -> bool:
-    """True if the registry still knows this id.
+    """True if a registration existed, although deregistering it gave 404.
 
-    That means that an earlier try has already removed the registration.
+    The registry remembers registrations that have ended. So if it knows this id, an
+    earlier try of our request has already removed the registration.
     """
     path = path_of("instances", service_id, consistent="true")
     return ask(urls, "GET", path, absent=404, has="status").status != 404

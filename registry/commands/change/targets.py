@@ -168,7 +168,10 @@ def instances_at(urls: list[str], address: str) -> list[Target]:
 
 
 def drained_at(urls: list[str], address: str) -> list[Target]:
-    """Return one registration of each service that may have a drain at an address."""
+    """Find the instances at an address that may be drained.
+
+    Return one registration for each of their services.
+    """
     found = instances_at(urls, address)
     # An instance that is gone may have left a drain behind.
     drained = [one for one in found if one.status in (Status.DRAINING, "gone")]
@@ -212,7 +215,8 @@ def _look_up(urls: list[str], address: str) -> Why:
     why.instances = []
     for name in why.names:
         sent = ask_pages(urls, "services", name, "registrations", address=why.query)
-        # Unlike `why`, this list has a separate entry for each registration.
+        # In the response of `why`, one entry can stand for several registrations. In
+        # this list, each entry is exactly one registration.
         why.instances += (
             replace(r, registrations=1) for r in read_as(sent, list[Found])
         )

@@ -144,15 +144,17 @@ def import_(
     if source.peers:
         warn(f"only {source.name} is asked, as Eureka's peers have the same list")
     if not source.kind:
-        # ``silent`` is the kind of source to assume if the source does not respond. If
-        # the user gave a login or --both-ways, assume Eureka. The kind EARLIER would
-        # reject either of these, and that error would hide the real problem.
+        # Find out which kind of registry the source is. If it does not respond, assume
+        # the kind ``silent``. That is normally EARLIER, this product's predecessor. But
+        # EARLIER allows neither a login nor --both-ways, and an error about those would
+        # hide the real problem. So if the user gave one of them, assume Eureka.
         silent = EUREKA if source.login or both_ways else EARLIER
         with waiting_for(f"an answer from {source.name}"):
             kind = asyncio.run(connecting.recognise(source, tls, silent))
         source = replace(source, kind=kind)
     if source.kind == EARLIER:
-        # Parse again, to reject a URL that contains a user or password.
+        # Now that the kind is known, parse the URL again. For this kind of source, the
+        # parser rejects a URL that contains a user or password.
         source = parse_source(earlier, EARLIER)
         if both_ways:
             raise failures.WrongSetting(

@@ -71,9 +71,10 @@ class _Options:
 
 class _Command(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Require ``--``.
+        """Parse the arguments, and require ``--`` before the command to run.
 
-        Otherwise `registry lock break nightly` would run `nightly`.
+        Without this rule, a user who types `registry lock break nightly` to break a
+        lock would instead take the lock "break", and run the program `nightly`.
         """
         behind = tuple(args[args.index("--") + 1 :]) if "--" in args else ()
         # If a command follows NAME without ``--``, the error must say that ``--`` is
@@ -227,11 +228,14 @@ async def _acquire(contender: Contender, urls: list[str], options: _Options) -> 
 
 
 def _not_granted(error: RegistryError, options: _Options) -> int:
-    """Return the exit code if another process holds the lock, or raise CommandFailed.
+    """Handle a failure to get the lock: return an exit code, or raise an error.
 
-    After some losses, a lock is not granted for a while (the lock delay). A refusal in
-    that period counts as an error, because the lock has no holder, and so no machine is
-    running the job.
+    If another process holds the lock, return the exit code for that case. For any other
+    failure, raise CommandFailed.
+
+    A lock that was taken from its holder is not granted again for a while (the lock
+    delay). A refusal in that period also raises CommandFailed: the lock has no holder,
+    so no machine is running the job.
     """
     code = getattr(error, "code", "")
     if isinstance(error, LockHeld) and code == "lock_held":
@@ -281,8 +285,9 @@ async def _until_gone(program: GuardedProgram, name: str) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(1.0):
             return await program.gone()
-    # Print this warning even under cron, which sends it as mail: a daemon that the
-    # command has left running would hold the lock forever.
+    # Warn even if stderr is not a terminal, although cron then sends the warning by
+    # mail. The user must know: if the command has left a daemon running, the lock would
+    # stay held forever.
     if program.has_processes():
         tell(
             f"{program.command[0]} has exited; waiting for the processes it has left:"
@@ -306,15 +311,17 @@ async def _first_of(*events: Awaitable[object]) -> None:
 def _stderr_is_terminal() -> bool:
     """True if stderr is a terminal.
 
-    Under cron, stderr is not a terminal, and cron sends all output by mail.
+    We use this to stay quiet under cron, where stderr is not a terminal. Cron would
+    send any output by mail.
     """
     return os.isatty(2)
 
 
 def _end_by_ctrl_c(program: GuardedProgram) -> None:
-    """Die by SIGINT.
+    """End this process by the signal SIGINT, instead of exiting normally.
 
-    Only then does the shell that started us stop its loop or script.
+    The shell that started us stops its loop or script after Ctrl-C only if it sees that
+    we died from SIGINT.
     """
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     if program.has_kept_ctrl_c:

@@ -35,8 +35,9 @@ RESTORED = (
     f"the cluster was restored, so it grants no lock for up to {MAX_TTL_S:g} s, until"
     " all former holders have stopped"
 )
-# Maps the code in a lock's ``reason`` field to a text that says why the lock is
-# delayed.
+# A lock that was taken from its holder is "delayed": it is not granted again for a
+# while. This maps each value of the lock's ``reason`` field to a text that explains the
+# delay.
 DELAYS = {
     LockEnd.BROKEN.value: "an administrator has broken it",
     LockEnd.NOT_LISTED.value: "its instance is no longer listed",

@@ -162,9 +162,10 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
     fields = instance_fields(given)
     source = click.get_current_context().get_parameter_source("drain_s")
-    # If ``drain_s`` is None, the drain lasts between MIN_DRAIN_S and MAX_DRAIN_S,
-    # depending on when the port becomes idle. --elect uses a fixed drain time instead,
-    # because a service has no leader while its former leader drains.
+    # Without --drain, let the drain time vary, which None stands for. The drain then
+    # ends when the port becomes idle, after at least MIN_DRAIN_S and at most
+    # MAX_DRAIN_S. With --elect, keep the fixed default time instead, because the
+    # service has no leader for as long as its former leader drains.
     if source is ParameterSource.DEFAULT and not elects:
         fields["drain_s"] = None
     fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")
@@ -217,10 +218,13 @@ def _election_options(given: dict[str, Any], stack: ExitStack) -> Terms:
 
 
 def _is_not_about_the_ttl(record: logging.LogRecord) -> bool:
-    """Filter out the warning that a health check makes the TTL longer.
+    """Filter out the log warning that the registry has lengthened the TTL.
 
-    This log filter is used if the user gave no --ttl. Sending no TTL would also avoid
-    the warning, but the registry's default TTL is much longer than the library's.
+    The registry sends this warning if a health check needs longer than the TTL. We hide
+    it if the user gave no --ttl, as the TTL is then just the library's default.
+
+    We could also avoid the warning by sending no TTL. But then the registry's default
+    TTL would apply, which is much longer than the library's.
     """
     return not re.search(r"ttl_seconds \S+ counts as", record.getMessage())
 

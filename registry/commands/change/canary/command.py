@@ -262,7 +262,11 @@ def _written(
 def _with_promote_hint(
     error: CommandFailed, traffic: ServiceTraffic, goal: Canary
 ) -> CommandFailed:
-    """Add the hint that a retired version must be promoted by name to get calls."""
+    """Add a hint to an error on how to give a retired version calls again.
+
+    A retired version is one that is listed, but gets no calls. To give it calls, the
+    user must name that version together with --promote.
+    """
     canary = traffic.canary
     if canary is None or canary.phase == ReleasePhase.RUNNING:
         return error

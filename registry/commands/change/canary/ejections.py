@@ -10,10 +10,12 @@ from math import inf, sqrt
 
 from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
 
-# How long to wait before blaming an ejected canary. Breakers act within a second, but
-# if the other versions fail too, the traffic metrics need longer to show those
-# failures. The wait starts at the last poll before the ejection. With default settings,
-# the first trial calls have begun when the wait ends.
+# How long to wait before blaming a canary that its breakers have ejected. The other
+# versions may be failing too, and the canary is then not at fault. Breakers eject
+# within a second, but the traffic metrics need longer to show such failures.
+#
+# The wait starts at the last poll before the ejection. With default settings, the
+# canary has begun to get trial calls by the end of the wait.
 GRACE_S = 8.0
 # How long to wait before blaming a canary whose instances are unlisted because of
 # failed checks or crashes. The wait is needed because a fault may affect all versions,

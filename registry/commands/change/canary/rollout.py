@@ -10,9 +10,9 @@
 5. A decision to roll back is final.
 6. With ``wait_s``, a share is raised only once the canary has enough instances for it.
    Until it has enough instances for the first step, the canary gets the minimum share.
-   We cannot just wait without a split: the canary's instances would get as many calls
-   as all other instances, and a version that a rollback has unlisted would stay
-   unlisted.
+   We must set this share instead of just waiting, for two reasons. Without a traffic
+   split, each canary instance would get as many calls as any other instance. Also, if
+   an earlier rollback has unlisted the version, it would stay unlisted.
 """
 
 import shlex
@@ -35,17 +35,18 @@ from registry.wire.traffic import (
 # The poll interval. Polling faster would not help, as the replicas write a release's
 # call counts only this often.
 LOOK_S = 2.0
-# If two responses are more than GAP_S apart, that counts as an interruption of the
-# registry. Replicas cannot write their call counts during an interruption, so the
-# traffic metrics are incomplete until SETTLE_S after the interruption has ended.
+# If more than GAP_S passes between two responses, we assume that the registry was
+# interrupted. During an interruption, the replicas cannot write their call counts. So
+# we treat the traffic metrics as incomplete for SETTLE_S after the interruption.
 GAP_S, SETTLE_S = 5.0, 5.0
 # A release is rolled back if we cannot watch or advance it for this long.
 MAX_SILENCE_S = 300.0
 # How long a failing rollback is retried.
 ROLLBACK_S = 60.0
 MIN_TIMEOUT_S = 60.0
-# The number of calls that the manual recommends for a verdict. If a version has had
-# more calls than this, the message "too few calls" would be misleading.
+# How many calls the manual recommends for a verdict on a version. If a version has had
+# this many calls and still has no verdict, we print "undecided", because "too few
+# calls" would be misleading.
 ENOUGH_CALLS = 300
 HOW_TO_REPORT = (
     "callers must use `registry proxy`, Envoy with a file from `registry envoy-config`"
@@ -93,7 +94,8 @@ class Schedule:
     steps: tuple[float, ...]
     every_s: float
     timeout_s: float
-    # How long each step waits for enough instances. With 0, steps do not wait.
+    # How long each step waits until the new version has enough instances for the step's
+    # share of the calls (--wait-for-instances). With 0, steps do not wait.
     wait_s: float = 0.0
 
     @property
@@ -127,7 +129,10 @@ class Rollout:
     """The state of one run of `canary --steps`. Times are from a monotonic clock."""
 
     def __init__(self, schedule: Schedule, first: ServiceTraffic, now_s: float) -> None:
-        """``first`` is the registry's first response. Pass it to ``decide``, too."""
+        """Start from ``first``, the registry's first response about the service.
+
+        The calling code must also pass ``first`` to ``decide``.
+        """
         self._schedule, self._first = schedule, first
         canary = self._own(first)
         # The share of the present step; 0 until the release has begun.
@@ -137,9 +142,11 @@ class Rollout:
         self.asked_pct = 0.0
         self._step_before = canary.step if canary else None
         self._has_come_up = self.pct > schedule.steps[0]
-        # ``_up_at_s`` is how long the step had lasted when the canary was first listed.
-        # ``_watched_s`` is how long we have watched the canary since then, not counting
-        # the time in which the registry did not respond.
+        # Two durations within the current step:
+        #
+        # - ``_up_at_s``: from the start of the step until the canary was first listed.
+        # - ``_watched_s``: how long we have watched the canary since it was first
+        #   listed. Time in which the registry did not respond is not counted.
         self._up_at_s = self._watched_s = 0.0
         # How long the next step has waited for instances, not counting the time in
         # which the registry did not respond. None if the step is not waiting.

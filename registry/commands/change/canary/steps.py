@@ -58,8 +58,9 @@ class Steps:
         self._service, self._schedule, self._as_json = service, schedule, as_json
         self._now_s, self._sleep = now_s, sleep
         self._seen = service.read()
-        # The version's last metrics from before the promotion. We keep them because the
-        # registry may no longer treat a promoted version as the canary.
+        # The traffic metrics of the new version, as we last saw them before its
+        # promotion. We keep our own copy, because after the promotion the registry may
+        # no longer treat that version as the canary.
         self._judged = self._seen.of(schedule.version)
         if service.unlists and not self._seen.can_unlist:
             text = f"nothing was changed, as {words.CANNOT_UNLIST}"
@@ -114,8 +115,9 @@ class Steps:
         until_s = self._now_s() + self._schedule.poll_s
         while not self._stop_reason and self._now_s() < until_s:
             self._sleep(TICK_S)
-        # After a stop signal, roll back without reading first. If our copy of the
-        # policy is stale, the If-Match header makes the write fail.
+        # After a stop signal, roll back at once, without reading the policy again. That
+        # is safe because the write is conditional (If-Match): if the policy has changed
+        # since our last read, the write fails.
         return self._decide(None) if self._stop_reason else self._poll()
 
     def _write(self, decision: Decision) -> Decision:
@@ -179,13 +181,14 @@ class Steps:
         step = (
             f"step {number} of {len(steps)}, {pct:g} %" if number else "before step 1"
         )
-        # Until the release has begun, the traffic metrics are from an earlier attempt.
+        # Show no traffic metrics until this release has begun. Before that, they belong
+        # to an earlier attempt to release the version.
         text = (
             f"{step}: {words.metrics_text(own)}; {state}" if pct else f"{step}: {state}"
         )
-        # The first argument is the line's topic. A line counts as a repeat if its topic
-        # is unchanged. Leave the digits of ``state`` out of the topic, because they
-        # change with every poll.
+        # ``_progress`` recognizes a repeated line by its first argument, the topic. Use
+        # only the letters of ``state`` in the topic. Its digits change with every poll,
+        # and would make each line look new.
         self._progress((pct, "".join(filter(str.isalpha, state))), text)
         self._warn()
 

@@ -1,1 +1,1 @@
-"""`registry keys`."""
+"""`registry keys`: the commands that read and write the key-value store."""

@@ -58,7 +58,11 @@ class _Shown:
 def patterns_in(
     _context: object, _option: object, given: Sequence[str]
 ) -> Sequence[str]:
-    """Refuse patterns that would not match what their author means."""
+    """Validate an option's name patterns. This is a Click callback.
+
+    A pattern must be one name, or a prefix followed by a star. Others, such as
+    `config/` or `a*b`, are refused, as they would not match what the user expects.
+    """
     for one in given:
         if not one or "*" in one[:-1] or one.endswith("/"):
             raise click.BadParameter(
@@ -187,8 +191,10 @@ def _read_back(
     Each write is conditional only on its own setting, so another client may have
     changed other settings meanwhile.
     """
-    # Also compare the pruned policies. This comparison leads to an update of the
-    # cluster's record of the last applied default route for each of these policies.
+    # Include the policies that --prune has removed, with the default policy as their
+    # wanted value. The cluster keeps a record of the default route that `apply` last
+    # applied to each service. Comparing these policies makes us update their records,
+    # too.
     changed = {
         one.name: DEFAULT for one in found.changes if isinstance(one, PolicyChange)
     }
@@ -198,9 +204,9 @@ def _read_back(
     except CommandFailed as error:
         raise error.with_hint("all changes were made; run it again to check") from None
     found.unrecorded = left.unrecorded
-    # If a policy could not be applied (``found.blocked``), ignore all remaining
-    # differences in policies. The blocked policy was not written, so it is expected to
-    # differ, and the run fails anyway.
+    # ``found.blocked`` is not empty if a setting could not be applied. In that case,
+    # ignore all remaining differences in policies. A policy that we did not write is
+    # expected to differ from its file, and the command fails anyway.
     if found.blocked:
         left.changes = [c for c in left.changes if not isinstance(c, PolicyChange)]
     else:
@@ -214,10 +220,12 @@ def _read_back(
 
 
 def _record_applied(urls: list[str], access: Access, found: Difference) -> None:
-    """Record in the cluster which default routes the settings files had.
+    """Store in the cluster the default route that each policy file has.
 
-    During a release, later runs of `apply` use these records to see whether a file's
-    traffic shares have changed.
+    The default route is the route without a match, and holds the traffic shares of the
+    versions. A canary release replaces that route. During a release, later runs of
+    `apply` compare the file with this record, to see whether someone has edited the
+    file's shares.
     """
     try:
         for name, (route, etag) in found.unrecorded.items():
@@ -231,10 +239,11 @@ def _record_applied(urls: list[str], access: Access, found: Difference) -> None:
 def _put_back_keys(
     urls: list[str], changes: list[Change], shown: list[_Shown], error: CommandFailed
 ) -> None:
-    """Restore pruned keys after a conflict with another client.
+    """Restore the keys that --prune has deleted, after a write conflict.
 
-    That client may be another run of `apply` whose files contain these keys. It may
-    have reported success already, so the keys must not stay deleted.
+    The client that we conflicted with may be another run of `apply`, whose files
+    contain these keys. That run may already have reported success, so its keys must not
+    stay deleted.
     """
     removed = [
         (change.before, one)
@@ -307,9 +316,10 @@ def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
     if not (new.fails or new.failover):
         return True
     old = cluster.preview(urls, name, before).routes[-1]
-    # During an outage of the service, the preview cannot show whether a new route would
-    # prolong the outage. So a change of the default route counts as unsafe during an
-    # outage.
+    # With the new policy, calls would fail or fail over. We normally accept that if
+    # they already do so with the old policy. But if the service is having an outage,
+    # the preview cannot show whether a new default route would prolong it. So treat a
+    # change of the default route as unsafe in that case.
     is_doubtful = default_route(after) not in (None, default_route(before)) and (
         is_known(urls, name) or callers_of(urls, name).outage
     )

@@ -33,7 +33,11 @@ _GUESSED = (
 
 
 class Patterns(NamedTuple):
-    """Names, or prefixes with a star, as in a token's permissions."""
+    """Patterns that select services and keys by name.
+
+    As in a token's permissions, a pattern is a whole name, or a prefix followed by a
+    star.
+    """
 
     services: Sequence[str]
     keys: Sequence[str]
@@ -59,8 +63,8 @@ class StoredPolicy(NamedTuple):
     policy: Policy = DEFAULT
     etag: str = ""
     release: str | None = None
-    # The default route that was last applied, in the form of a policy. None if the
-    # cluster has not recorded it.
+    # The default route (the route without a match) that `registry apply` last took from
+    # a file, wrapped in a policy. None if the cluster has no record of it.
     applied: Policy | None = None
 
     @property
@@ -95,9 +99,13 @@ class Stored:
     expectations: dict[str, int]
     policies: dict[str, StoredPolicy]
     keys: dict[str, StoredKey]
-    # Maps a service's name to its policy history, newest first. A history is loaded
-    # only if the service has a release, a file also sets its traffic shares, and the
-    # cluster has not recorded which shares were last applied.
+    # Maps a service's name to its policy history, newest first. We need the history to
+    # guess which traffic shares were last applied. So it is loaded only if all of these
+    # hold:
+    #
+    # - The service has a canary release.
+    # - A file also sets the service's traffic shares.
+    # - The cluster has no record of the last applied shares.
     histories: dict[str, list[PastPolicy]]
     records_applied: bool = False
 
@@ -143,9 +151,9 @@ class Difference:
     # Messages about settings in the files that cannot be applied now.
     blocked: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    # Maps a service's name to a pair. The first item is the file's default route, which
-    # the registry has not yet recorded as applied. The second item is the ETag of the
-    # service's current policy.
+    # The default routes from the files that we still have to record in the cluster as
+    # applied, by service name. Each route comes with the ETag of the service's current
+    # policy.
     unrecorded: dict[str, tuple[Policy, str]] = field(default_factory=dict)
 
 
@@ -218,23 +226,30 @@ def _is_same_split(one: Policy, other: Policy) -> bool:
 def _has_replaced_shares(
     wanted: Policy, present: StoredPolicy, history: list[PastPolicy]
 ) -> bool:
-    """Guess whether a file's shares were in force until a release replaced them."""
+    """Guess whether a file has the shares from before the canary release.
+
+    The shares say how much traffic each version gets. To find the shares that the
+    release replaced, go through the policy's history from newest to oldest.
+    """
     shares, oldest = _shares(wanted), present.policy
     has_later_step = False
     for newer, (oldest, is_automatic) in pairwise(history):
         route, split = default_route(oldest), split_of(oldest)
         if route == default_route(wanted):
             return True
-        # Check whether a person wrote this policy. That is the case if the policy is
-        # not automatic, and its split does not come from a canary release. A release's
-        # split can be recognized by its 0 % for ANY, the entry that names no version.
+        # If a person wrote this policy, compare the file's shares with this policy's. A
+        # person wrote it unless the registry did so automatically, or its split comes
+        # from a canary release. We recognize a release's split because it gives 0 % to
+        # ANY, the entry that names no version.
         if not (is_automatic or (split and split.pcts.get(ANY) == 0)):
             return shares == _shares(oldest)
         has_later_step |= not newer.is_automatic and route != default_route(
             newer.policy
         )
-        # This case occurs if a person put the promoted version into the settings file,
-        # and the next canary release began after that edit.
+        # Also accept a file that gives all calls to one version, if the history shows
+        # the same shares before a later step of a release. This happens if a person
+        # wrote a promoted version into the settings file, and the next canary release
+        # began after that edit.
         if has_later_step and len(shares) == 1 and shares == _shares(oldest):
             return True
     seen = [_shares(one.policy) for one in history]
@@ -247,20 +262,25 @@ def _may_precede(
     seen: list[dict[str, float]],
     release: str | None,
 ) -> bool:
-    """Guess whether the file's shares were in force before the canary release.
+    """Guess the shares from before a release, and compare them with ``shares``.
 
-    The guess is based on the oldest known split. We must guess if the history no longer
-    reaches back to the start of the release.
+    This is needed if the policy's history no longer reaches back to the start of the
+    canary release. The guess is derived from the split in ``oldest``, the oldest policy
+    that is still in the history.
     """
     used, split = _shares(oldest), split_of(oldest)
     if split is None:
         return False
-    # A promotion leaves the former versions in the split, at 0 %.
+    # Accept a file that names only versions that have 0 % in the oldest split. They may
+    # be the former versions, which stay in the split at 0 % after a promotion.
     if shares.keys() <= split.pcts.keys() - {*used, ANY, release}:
         return True
-    # In a split, the canary is the last version, and the other versions keep their
-    # proportions. If the split belongs to an earlier release, then the history also
-    # shows how that release ended: by a rollback or by a promotion.
+    # Work out the shares without the canary. The canary is the last version in a split,
+    # and the other versions keep their proportions to each other.
+    #
+    # The oldest split may belong to an earlier release. In that case, a later entry of
+    # the history shows how that release ended: a rollback restored the other versions'
+    # shares, or a promotion gave the canary 100 %.
     canary = release if release in used else [*used][-1]
     others = _shares(oldest, without=canary)
     was_running = canary == release or others in seen or {canary: 100} in seen

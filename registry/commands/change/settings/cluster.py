@@ -145,7 +145,10 @@ def write(urls: list[str], step: Sequence[Change]) -> None:
 
 
 def record_applied(urls: list[str], name: str, route: Policy, etag: str) -> None:
-    """Record a file's default route, unless the policy has changed meanwhile."""
+    """Store in the cluster that a file's default route has been applied.
+
+    The request fails if the service's policy no longer has the ETag ``etag``.
+    """
     path = path_of("services", name, "policy", "applied")
     ask(urls, "PUT", path, differing(full(route)), has="applied", headers=_guard(etag))
 
@@ -171,7 +174,12 @@ def _as_sent(change: KeyChange) -> keys.StoredKey:
 
 
 def _write_policy(urls: list[str], name: str, seen: StoredPolicy, own: Policy) -> None:
-    """Write a policy. Retry if only a release's split has changed meanwhile."""
+    """Write a policy from a file, and keep the split of a canary release.
+
+    The write is refused if the stored policy has changed since we read it. If the only
+    change is to the release's split, retry with the new split. Otherwise raise
+    CommandFailed.
+    """
     present, path = seen, path_of("services", name, "policy")
     for _ in range(MAX_TRIES):
         after = present.replaced_by(own)

@@ -165,8 +165,9 @@ class Reader:
 
     def _add_key(self, at: Place, key: str, given: object) -> None:
         value = _bytes_of(given)
-        # Do not show the key's name in these errors: the name may contain the value, as
-        # in `{db:secret}`.
+        # If the key has no value, do not show its name in the error. YAML reads
+        # `{db:secret}` as a key named "db:secret", so the name may contain the secret
+        # value.
         if given is None:
             rule = 'use quotes (") if the value is empty, or has a # or a comma'
             self._wrong(at, f"a key has no value after `: `; {rule}")

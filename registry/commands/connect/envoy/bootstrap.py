@@ -4,9 +4,10 @@ A gateway passes each call through two listeners in the same process:
 
     public listener: host and path -> internal listener: the service's own routes
 
-Two listeners are needed because Envoy cannot nest route configurations. This way, only
-the file decides what is exposed, only the replicas decide how a service is called, and
-the token needs permissions only for the exposed services.
+Two listeners are needed because Envoy cannot nest route configurations. The public
+listener's routes come from this file, so the file alone decides what is exposed. The
+internal listener's routes come from the replicas, so they alone decide how a service is
+called. Envoy's token needs permissions only for the exposed services.
 """
 
 import ipaddress
@@ -52,8 +53,9 @@ _MAX_CONNECTIONS = 50_000
 # Lift RE2's size limit: one regular expression lists the addresses of all https
 # instances of a service, and can be long.
 _RUNTIME = {"re2.max_program_size.error_level": UNLIMITED}
-# Envoy waits for this runtime layer at startup, but replicas of version 0.5.0 never
-# send the layer. So keep the wait short.
+# The source of a runtime layer (a set of Envoy's runtime settings) that Envoy fetches
+# from the replicas. Envoy waits for this layer when it starts, but replicas of version
+# 0.5.0 never send it. So keep the wait short.
 _LEASE = {"name": EJECTION_LAYER, "rtds_config": ADS | {"initial_fetch_timeout": "1s"}}
 RUNTIME_LAYERS = [
     {"name": "registry", "static_layer": _RUNTIME},
@@ -105,11 +107,15 @@ _NEW_COOKIE = {"key": "set-cookie", "value": "%DYNAMIC_METADATA(gateway:cookie)%
 _NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
     f".{{{place}}}[^{letter}].*" for place, letter in enumerate("websocket")
 )
-# Matches the calls that go from the public listener to an internal listener by
-# HTTP/1.1. Because we set PASSES_HTTP2_KEY, a call that makes this hop by HTTP/2 may
-# also reach its instance by HTTP/2. To avoid that, all calls make this hop by HTTP/1.1.
-# The two exceptions are gRPC calls, which need HTTP/2 all the way to the instance, and
-# calls with non-ASCII URLs, which Envoy accepts only over HTTP/2.
+# Header matchers that select the calls that use HTTP/1.1 between the public listener
+# and an internal listener.
+#
+# We prefer HTTP/1.1 for this hop. We set PASSES_HTTP2_KEY, so a call that makes the hop
+# by HTTP/2 may also be forwarded to its instance by HTTP/2. Two kinds of calls still
+# have to use HTTP/2, and do not match:
+#
+# - gRPC calls, which need HTTP/2 all the way to the instance.
+# - Calls with non-ASCII URLs, which Envoy accepts only over HTTP/2.
 _BY_HTTP1 = [
     {
         "name": "content-type",
@@ -119,8 +125,9 @@ _BY_HTTP1 = [
     },
     {"name": ":path", "string_match": {"safe_regex": {"regex": "[ -~]*"}}},
 ]
-# Maps the name suffix of each internal Envoy cluster to a route match. The match
-# selects the calls that go to that cluster.
+# Each service has two internal Envoy clusters, one for HTTP/1.1 and one for HTTP/2. The
+# dict key is the suffix of the Envoy cluster's name. The value is the route match that
+# selects the calls for that Envoy cluster.
 _KINDS: dict[str, Document] = {"": {"headers": _BY_HTTP1}, "/http2": {}}
 _TRAILERS = {"enable_trailers": True}
 # Reject paths with "..;", as Java's servers read /api/..;/admin as /admin.
@@ -178,7 +185,11 @@ def bootstrap(settings: EnvoySettings) -> Document:
 
 
 def secrets(certificate: KeyPair) -> Document:
-    """Return the SDS file. Envoy reloads a certificate only if an SDS file names it."""
+    """Return the content of the file for --sds-file, which names the certificate.
+
+    Envoy reloads a changed certificate only if it gets that certificate through such a
+    file. SDS is Envoy's Secret Discovery Service.
+    """
     pair = _files(certificate)
     return {"resources": [typed(f"{TLS}.Secret", name=_SECRET, tls_certificate=pair)]}
 
@@ -200,8 +211,9 @@ def _overload_manager(settings: EnvoySettings) -> Document:
             "triggers": [{"name": heap["name"], "threshold": {"value": fraction}}],
         }
         for action, fraction in _AT_HEAP_FRACTIONS.items()
-        # Only a gateway gets these overload actions. A sidecar loads the whole catalog,
-        # and the catalog alone could fill its heap.
+        # Protect against a full heap only if Envoy is a gateway (it has --route).
+        # Without routes, Envoy is a sidecar and loads the whole catalog. The catalog
+        # alone could fill its heap, and trigger these actions.
         if settings.routes
     ]
     return {"resource_monitors": [connections, heap], "actions": actions}
@@ -238,7 +250,8 @@ def _edge(settings: EnvoySettings) -> Document:
             *settings.removed_headers,
         ],
         "request_headers_to_add": _overwriting(_CLIENT_ADDRESS),
-        # With this option, Envoy does not remove the headers that a route adds.
+        # Apply each route's header changes after the general changes above. Otherwise
+        # Envoy would remove a header that a route has added.
         "most_specific_header_mutations_wins": True,
         "virtual_hosts": [
             {"name": host, "domains": [host], "routes": its}
@@ -298,11 +311,12 @@ def _overwriting(headers: dict[str, str]) -> list[Document]:
 
 
 def _length_mover(*, is_edge: bool) -> Document:
-    """Return the filter that hides Content-Length between the two listeners.
+    """Return a filter that renames Content-Length inside the gateway.
 
-    HTTP/1.1 allows trailers only if the body has no Content-Length, while HTTP/2 allows
-    trailers and Content-Length together. So Content-Length is renamed for the hop
-    between the listeners, and then restored.
+    A call may have both trailers and a Content-Length, which HTTP/2 allows. But the hop
+    from the public listener to the internal listener may use HTTP/1.1, which allows
+    trailers only without Content-Length. So this filter renames the header before that
+    hop, and restores it afterwards.
     """
     hide = [
         {"remove": INNER_LENGTH_HEADER},
@@ -325,7 +339,10 @@ def _renaming(old: str, new: str, source: str) -> list[Document]:
 
 
 def _calling(routes: str, settings: EnvoySettings, *filters: Document) -> Document:
-    """Return a filter chain that follows the registry's routes, and reports calls."""
+    """Return the filter chain that sends calls on to the instances.
+
+    The chain gets its routes from the registry, and reports each call to the registry.
+    """
     registry = _grpc_service(settings)
     service = HOST if routes == ALL_ROUTES else routes
     return _http(
@@ -394,8 +411,8 @@ def _internal_cluster(service: str, kind: str) -> Document:
     options = http_options(
         common_http_protocol_options={
             "max_requests_per_connection": 200,
-            # Close idle connections soon, so that they do not prolong a memory
-            # shortage.
+            # Close idle connections soon. They use memory, so if Envoy is short of
+            # memory, keeping them open would prolong the shortage.
             "idle_timeout": "5s",
         },
         explicit_http_config=http2 if kind else {"http_protocol_options": _TRAILERS},
@@ -413,9 +430,9 @@ def _replicas(settings: EnvoySettings) -> Document:
         "connect_timeout": "1s",
         **http_options(
             explicit_http_config={"http2_protocol_options": pings},
-            # Use each connection for only one stream. If a replica refuses the stream,
-            # the connection then closes, and no longer counts among the replica's
-            # connections.
+            # Send only one gRPC stream over each connection. If a replica refuses the
+            # stream, Envoy then closes the connection, so it does not stay open and
+            # count as one of that replica's connections.
             common_http_protocol_options={"max_requests_per_connection": 1},
         ),
     }

@@ -30,9 +30,10 @@ _NOT_PASSED_ON = extension(
 
 
 def call_log(settings: EnvoySettings, service: str | None) -> list[Document]:
-    """Return a listener's access logger, or an empty list without --access-log.
+    """Return a list with a listener's access logger; empty without --access-log.
 
-    ``service`` is a name, or the ``HOST`` placeholder, which logs the Host header.
+    ``service`` is the value to log as the called service. Pass the service's name, or
+    pass ``HOST`` to log each request's Host header instead.
     """
     if not settings.access_log:
         return []

@@ -10,7 +10,8 @@ from registry.config.settings import Address
 from registry.state.catalog.limits import NAME_PATTERN
 from registry.support.names.remote_names import SUFFIX_PATTERN
 
-# Envoy compares normalized paths, in which no segment is empty, "." or "..".
+# Matches a path in --route. No segment may be empty, "." or "..". Envoy removes such
+# segments from a request's path before it compares paths, so they could never match.
 _PATH = r"(?:/(?!\.\.?(?:[/=]|$))[\w.~:@+,-]+)*/?"
 _ROUTE = re.compile(
     rf"(?P<host>\*?|(?:\*\.)?[\w.-]+)(?P<path>{_PATH})"

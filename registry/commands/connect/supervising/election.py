@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from registry.client.locking.contender import Contender
     from registry.client.locking.locks import Locks
 
-# With a shorter TTL, the expiry time in the role file (which is rounded down to whole
-# seconds) could pass between two renewals.
+# The shortest TTL of an election. The expiry time in the role file is rounded down to
+# whole seconds. With a shorter TTL, that time could pass before the next renewal.
 MIN_TTL_S = 5.0
 # The pause before the next try, after the registry has refused our request for the
 # lock, or after a write of the role file has failed.
@@ -76,7 +76,8 @@ class Election:
         try:
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            # If the lock is lost, assume that we stopped the program: our watchdog may
+            # With --stop-at-loss, if the lock is lost, record that we stopped the
+            # program, even if this process sent it no signal. Our watchdog process may
             # have killed the program while this process was suspended.
             if self._terms.stops_at_loss and self._lock and not self._lock.is_held:
                 self.has_stopped_it = True
@@ -128,16 +129,17 @@ class Election:
         self._lock, self._last_problem = lock, ""
         tell(f"this instance leads {self._name}, with the fence {lock.fence}")
         await self._lost.wait()
-        # In a graceful shutdown, the instance is unlisted first and gets SIGTERM later.
-        # Losing the leadership is expected in that case.
+        # Find out whether the instance is shutting down. A graceful shutdown first
+        # takes the instance off the list, which ends its leadership, and sends SIGTERM
+        # to the program later. So during a shutdown, losing the leadership is expected.
         is_leaving = DEPARTURES.holds_signal or self._has_got_sigterm()
         if not self._terms.stops_at_loss:
             if not is_leaving:
                 tell(f"{why_lost(lock)}; this instance is a follower")
             return
-        # During a shutdown, let the instance finish its drain, but wait only until the
-        # leadership expires. This wait does not shorten the time that the program gets
-        # between SIGTERM and SIGKILL.
+        # If the instance is shutting down, give it time to finish its drain before we
+        # stop the program. But wait only until the expiry time of its leadership. After
+        # this wait, the program still gets the full time between SIGTERM and SIGKILL.
         if is_leaving:
             await asyncio.sleep(self._expires_s - now_s())
         if not (is_leaving and self._has_got_sigterm()):

@@ -18,9 +18,11 @@ import click
 
 
 def can_fork() -> bool:
-    """True if a fork is safe, because no other thread can hold a lock.
+    """True if it is safe to fork this process.
 
-    On macOS, system libraries may run threads of their own.
+    A fork is unsafe if there are other threads, as one of them may hold a lock. So this
+    process must have a single thread, and must run on Linux. On macOS, system libraries
+    may run threads of their own.
     """
     return sys.platform == "linux" and threading.active_count() == 1
 

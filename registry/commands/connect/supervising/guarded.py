@@ -47,11 +47,13 @@ from registry.commands.connect.supervising.watchdog import (
 from registry.commands.failures import CommandFailed
 from registry.support.wording.visible import visible
 
-# The exit code after the loss of a lock. The code 75 already means "the lock is held".
+# The exit code of our command if the lock was lost while the program ran. It is 76
+# because 75 already means "another process holds the lock".
 LOST = 76
 KILL_SHARE = 5 / 6
-# How long we wait for processes to exit after SIGKILL. SIGKILL is sent when the lock
-# has a sixth of its TTL left, so this constant is a sixth of the longest allowed TTL.
+# How long we wait for processes to exit after SIGKILL. We send SIGKILL when the lock
+# has a sixth of its TTL left. The longest allowed TTL is 60 s, so at most 10 s are left
+# until the lock expires.
 KILLED_WITHIN_S = 10.0
 WATCHDOG_START_S = 30.0
 FIRST_POLL_S, POLL_S = 0.005, 0.25
@@ -227,10 +229,12 @@ class GuardedProgram(Program):
         wire = self._wires[0] = Tripwire()
 
         def prepare() -> None:
-            # This function runs in the child, so that the watchdog knows the pid before
-            # the program starts. Ignore SIGPIPE while writing to the watchdog, which
-            # may just have exited. Otherwise SIGPIPE would kill the child, in which
-            # Python has restored the signal's default action.
+            # This function runs in the child process, just before the program starts.
+            # That way, the watchdog knows the program's pid from the beginning.
+            #
+            # The watchdog may just have exited, and writing to it would then raise
+            # SIGPIPE. In the child, Python has restored that signal's default action,
+            # which kills the process. So ignore SIGPIPE during the write.
             signal.signal(signal.SIGPIPE, signal.SIG_IGN)
             self._tell_watchdog(f"program {os.getpid()}")
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)

@@ -57,7 +57,10 @@ def no_proxy_settings(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 class OwnProxy:
-    """Keeps a proxy running inside ``async with``. Create it before the event loop."""
+    """Runs a proxy process, and restarts it, until the ``async with`` block ends.
+
+    Create this object before the event loop starts, because it may fork this process.
+    """
 
     def __init__(
         self, urls: Sequence[str], zone: str, environ: Mapping[str, str]

@@ -52,8 +52,9 @@ class Program:
 
         On failure, print why, and set the exit code as a shell would.
         """
-        # Install this handler before the program starts: while SIGCHLD is ignored, the
-        # kernel discards exit codes.
+        # Install the SIGCHLD handler before the program starts. This process may have
+        # been started with SIGCHLD ignored, and the kernel would then discard the
+        # program's exit code.
         self._loop.add_signal_handler(signal.SIGCHLD, self._collect)
         try:
             self._process = self._spawn(environ)

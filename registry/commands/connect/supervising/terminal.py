@@ -7,7 +7,11 @@ from registry.commands.connect.supervising.watchdog import groups_of
 
 
 class Terminal:
-    """The controlling terminal. A process that uses this must ignore SIGTTOU."""
+    """This process's controlling terminal, which it can lend to a program.
+
+    A process that uses this class must ignore SIGTTOU. Otherwise that signal would stop
+    the process when it takes the terminal back from the background.
+    """
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor

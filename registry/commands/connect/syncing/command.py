@@ -129,8 +129,8 @@ def release(name: str, service: str, to: str | None, url: str, output: str) -> N
     path = path_of("syncs", checked_name(name, "NAME"), "names", service, to=to)
     answer = ask(parse_urls(url), "DELETE", path, absent=NotFound.status, has="owner")
     if answer.refusal.code == NotFound.code:
-        # Do not show an older replica's 404 response. Its hint suggests a path that
-        # would remove the whole sync.
+        # An older replica does not know this path. Do not show its 404 response, which
+        # suggests a similar path: a DELETE on that path would remove the whole sync.
         raise CommandFailed("this command needs replicas of version 0.4.0 or newer")
     if answer.status == NotFound.status:
         raise CommandFailed(answer.problem(), answer.document())

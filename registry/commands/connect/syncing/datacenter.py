@@ -139,7 +139,10 @@ def datacenter(
 
 
 def checked_datacenter(name: str) -> str:
-    """Return the datacenter of ``west`` or ``@west``. Raises WrongSetting."""
+    """Validate a datacenter's name, and return it without a leading "@".
+
+    Both ``west`` and ``@west`` give ``west``. Raises WrongSetting.
+    """
     if not re.fullmatch(DATACENTER_PATTERN, plain := linked_datacenter(name)):
         raise WrongSetting(f"the datacenter {plain!r} {DATACENTER_RULE}")
     return plain

@@ -22,8 +22,9 @@ from registry.sync.errors import UnusableSetting
 if TYPE_CHECKING:
     from registry.sync.source import Source
 
-# The shortest --ttl. It leaves time for four heartbeats, and lets a standby sync take
-# over.
+# The smallest allowed value of --ttl. It leaves time for four heartbeats. It also lets
+# a standby (a second process that runs the same sync) take over before the copies
+# expire.
 MIN_TTL_S = 20.0
 _TTL_HELP = "How long the copies stay after this command has exited."
 

@@ -81,11 +81,12 @@ def _members_alone(state: ClusterState) -> Iterator[Finding]:
 
 
 def histories(state: ClusterState) -> Iterator[Finding]:
-    """Report replicas that have a diverged log, and that we could not query.
+    """Report diverged replicas that we know of only through their peers.
 
-    When logs diverge, only the side without a leader reports the divergence in
-    ``degraded``. The replicas on the leader's side refuse a diverged replica before
-    they learn its address. So we can query the diverged replica only if --url names it.
+    A replica has diverged if its Raft log and its peers' logs each have writes that the
+    other side lacks. Only the side without a leader reports this in its ``degraded``
+    field. But we can query that side only if --url names it, because the replicas on
+    the leader's side refuse a diverged replica before they learn its address.
     """
     if any(OTHER_HISTORY in status.degraded for status in state.statuses):
         return  # `complaints` reports this case.
@@ -118,10 +119,11 @@ def conflicts_of(state: ClusterState) -> dict[str, set[str]]:
 
 
 def in_use(state: ClusterState) -> set[str]:
-    """Return the replicas of the cluster that has a leader.
+    """Return the ids of the replicas whose data is certainly in use.
 
-    Only their data is certainly in use. If there is no leader, a replica that the
-    others refuse may hold the only copy of the catalog.
+    The replicas may belong to different clusters. Only the data of the cluster that has
+    a leader is certainly in use. If no cluster has a leader, the result is empty: a
+    replica that the others refuse may then hold the only copy of the catalog.
     """
     led = {
         status.cluster_id
@@ -135,12 +137,14 @@ def in_use(state: ClusterState) -> set[str]:
 
 
 def _copies(state: ClusterState, conflicts: Iterable[str]) -> Iterator[list[str]]:
-    """Yield each group of replicas that hold the same restored state, unchanged.
+    """Yield each group of replicas that were restored from the same state.
 
-    ``conflicts`` are the replicas that refuse each other. A replica in Raft term 0 has
-    had no election, so nothing was written since its restore. It is therefore safe to
-    keep one replica of a group, and to wipe the group's other replicas. The data of the
-    replicas outside the group does not matter for this.
+    ``conflicts`` are the replicas that refuse each other. Of these, we consider the
+    replicas that are still in Raft term 0. They have had no election, so nothing was
+    written since their restore.
+
+    All replicas of a group therefore have the same data. It is safe to keep one of them
+    and to wipe the rest, whatever data the replicas outside the group have.
     """
     same: dict[str, list[str]] = {}
     for status in state.statuses:
@@ -160,7 +164,12 @@ def _restored_apart(state: ClusterState, keep: str, others: list[str]) -> Findin
 def _restores_differ(
     state: ClusterState, conflicts: Collection[str]
 ) -> Iterator[Finding]:
-    """Say how to compare restored states, if all conflicting replicas were restored."""
+    """Report replicas that refuse each other because each of them was restored.
+
+    They may have been restored from different snapshots, so the advice says how to
+    compare their data. Nothing is reported unless all replicas in ``conflicts`` were
+    restored.
+    """
     restored = [one for one in state.statuses if one.node_id in conflicts]
     if len(restored) < max(2, len(conflicts)) or not all(map(_first_state, restored)):
         return

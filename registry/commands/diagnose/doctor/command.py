@@ -45,8 +45,8 @@ from registry.support.wording.enumerations import in_words
 from registry.wire.findings import Finding
 
 WELL = "all is well"
-# The doctor's overall result, in place of WELL, if there are notes about services,
-# clients, syncs or backups.
+# The doctor's overall result if the cluster itself is well, but there are notes about
+# services, clients, syncs or backups. "All is well" would then claim too much.
 CLUSTER_WELL = "the cluster is well"
 FOUND = failures.CommandFailed.exit_code
 ALL_SILENT = (
@@ -190,8 +190,9 @@ def _lines(
     beyond |= {condition.BACKUPS_STOPPED, condition.BEHIND_SIDECAR}
     beyond |= {clients.REUSED_ADDRESS, *read_replicas.NOTES}
     first, last = list(report.notes()), list(services.notes)
-    # Skip the note "outages_unknown" if ``services.notes`` already says that the state
-    # of the services is unknown.
+    # If the outages could not be read, add a note that says so. Skip that note if the
+    # services could not be read either (``count`` is None), because ``services.notes``
+    # then already says that their state is unknown.
     if report.unknown and services.count is not None:
         last.append(ServiceNote("outages_unknown", report.unknown))
     if verdict == WELL and (first or last or any(f.code in beyond for f in findings)):

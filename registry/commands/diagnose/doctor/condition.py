@@ -31,7 +31,8 @@ SKEW_S = 1.0
 # the time.
 THROTTLED_SHARE = 0.2
 
-# The waiting codes of a replica that cannot catch up because too few replicas run.
+# The values of a replica's ``waiting_code`` that mean: this replica cannot catch up,
+# because too few replicas are running.
 AWAITED = (WaitingCode.LEADER, WaitingCode.FOUNDING, *DISK_WAS_EMPTY)
 
 
@@ -42,16 +43,16 @@ def behind(state: ClusterState) -> Iterator[Finding]:
         for m in state.seen_by_leader
         if m.connected and m.lag is not None
     }
-    # Members report their index only once a second, so the leader overestimates the lag
-    # of a replica that has just started. To correct that, also compare each replica's
-    # own index with the newest index.
+    # The leader's view of the lag can be too high for a replica that has just started,
+    # because members report their index only once a second. So also compute the lag
+    # from the index in each replica's own status, and use the smaller value.
     newest = max((status.index for status in state.statuses), default=0)
     conflicts = conflicts_of(state)
     is_explained = state.leader is None and bool(not_running(state))
     for status in state.statuses:
         node_id = status.node_id
         if node_id in conflicts or not rules.EXPLAINED.isdisjoint(status.degraded):
-            continue  # `complaints` or `clusters` reports the cause.
+            continue  # The checks `complaints` and `clusters` report why it is behind.
         awaits_others = not status.caught_up and status.waiting_code in AWAITED
         if awaits_others and is_explained:
             continue  # `no_leader` and `silent` report the cause.
@@ -80,21 +81,24 @@ def complaints(state: ClusterState) -> Iterator[Finding]:
         one
         for status in state.statuses
         for one in rules.complaints(status.node_id, status.degraded, status.reasons)
-        # The module `clusters` reports these cases, because it knows which replicas
-        # have the wrong data.
+        # Skip a complaint that a replica belongs to another cluster if the module
+        # `clusters` covers it. That module knows which replicas have the wrong data.
         if not (one.code == OTHER_CLUSTER and (conflicts or status.node_id in users))
     ]
     yield from sorted(found, key=lambda one: list(COMPLAINTS).index(one.code))
 
 
 def unreported(state: ClusterState) -> Iterator[Finding]:
-    """Report values that are missing from a replica's status.
+    """Report replicas whose status lacks their free disk space or their clock.
 
     A value is missing if the replica's version is too old, or if the replica cannot
-    read its disk. If the replicas run different versions, an old replica is skipped
-    here, as the check `versions` gives the advice. A missing inode count is not a
-    finding: version 0.1.0 never reports it, and upgrade scripts require `doctor` to
-    pass before they start.
+    read its disk.
+
+    If the replicas run different versions, old replicas are skipped here, because the
+    check `versions` already gives the advice for them.
+
+    A missing inode count is not reported. Version 0.1.0 never sends that count, so
+    `doctor` would always fail there. But upgrade scripts start only if `doctor` passes.
     """
     is_mixed = len({status.version for status in state.statuses}) > 1
     silent: dict[str, list[str]] = {}

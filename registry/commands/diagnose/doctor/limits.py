@@ -24,8 +24,9 @@ CODES = ("keys_nearly_full", "limit_nearly_full", "locks_nearly_full")
 KEYS_FULL_SHARE = 0.99
 CONNECTIONS_LOW = "connections_low"
 
-# The code of a finding about a limit begins with a prefix. This maps each limit to that
-# prefix. The default prefix is "limit".
+# Maps a limit to the first word of its findings' codes. For example, the limit
+# "sessions" has the codes "keys_full" and "keys_nearly_full". Limits that are not
+# listed here use the word "limit".
 _CODES = {"keys": "keys", "key_bytes": "keys", "sessions": "keys", "locks": "locks"}
 _IN_BYTES = ("memory", "key_bytes", "registration_bytes")
 # The names of these limits are also valid as the KIND of `registry purge`.
@@ -68,8 +69,9 @@ def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
     for status, use in rows:
         where = "" if use.limit in _OF_CLUSTER else f"{status.node_id}: "
         _, first = reported.setdefault((where, use.limit), (status, use))
-        # Prefer the status of a replica that has seen the usage grow like a leak. A
-        # replica that restarted after the growth knows nothing about that growth.
+        # If several replicas report the same limit, prefer a report that points to a
+        # leak. A replica that has restarted since the usage grew has not seen that
+        # growth, so its report may miss the leak.
         if use.looks_like_leak and not first.looks_like_leak:
             reported[where, use.limit] = status, use
     for (where, _), (status, use) in reported.items():
@@ -117,8 +119,8 @@ def _finding(where: str, use: LimitUse, degraded: Sequence[str]) -> Finding:
         text = f"{text}. The largest part goes to {_filler(use)}: {share}"
     elif use.filler_kind:
         text = f"{text}. No name or prefix takes more than {share}"
-    # A replica older than 0.6.0 does not say what uses up a limit, so a leak cannot be
-    # ruled out.
+    # Advise adding memory only if the replica has told us what uses up the limit. A
+    # replica older than 0.6.0 does not tell us, so the cause could still be a leak.
     is_known = use.filler_kind or use.growth_share is not None
     is_grown = use.limit in ("memory", "keys", "key_bytes") and is_known
     return Finding(code, text, ADVICE["limit_outgrown" if is_grown else code])

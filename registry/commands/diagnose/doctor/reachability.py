@@ -31,8 +31,9 @@ NO_ANSWER = reasons.reason(TimeoutError())
 # of some writes, so the doctor must not advise emptying a disk.
 HOLDS_ONLY_COPY = frozenset({rules.OTHER_HISTORY, "rolled_back"})
 DISK_WAS_EMPTY = (WaitingCode.MORE_MEMBERS, WaitingCode.LEADER_WITH_LOG)
-# Maps each setting that would give us access to a replica to two texts: what we lack,
-# and the advice.
+# The texts for a replica that we cannot ask because one of our settings is missing. The
+# dict key is that setting. The value has two texts: what we lack, and the advice for
+# the user.
 LACKING = {
     FILE_SETTING: (
         "no token that they know",
@@ -82,7 +83,11 @@ def no_leader(state: ClusterState) -> Iterator[Finding]:
 
 
 def may_have_leader(state: ClusterState) -> bool:
-    """True if a majority of the replicas is running, but we could not query them."""
+    """True if the cluster may have a leader that we cannot see.
+
+    That is the case if a majority of the replicas is running, but has not sent us a
+    status.
+    """
     silent = sum(replica.status is None for replica in state.replicas)
     return silent - len(not_running(state)) > len(state.replicas) // 2
 
@@ -176,16 +181,16 @@ def _for_pod(state: ClusterState, node_id: str) -> str:
     if not any(".svc." in f"{host}." for host in hosts):
         return ""
     advice = ADVICE["pod_down"].format(node_id=node_id)
-    # Mention replacing the volume only if there is a leader. Otherwise the volume may
-    # hold the only copy of some writes.
+    # Suggest replacing the pod's volume only if the cluster has a leader. Without a
+    # leader, we cannot rule out that this volume holds the only copy of some writes.
     return f"{advice}. {ADVICE['volume_lost']}" if state.leader else advice
 
 
 def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
-    """Return the peers' reports on whether this replica has connected to them.
+    """Return what the peers say on whether this replica has connected to them.
 
-    Only connections since the peer's start count. An older peer does not report this,
-    which gives UNSET.
+    A peer says True if this replica has connected to it since the peer started, and
+    False if not. For a peer whose version is too old to say, the value is UNSET.
     """
     return {m.greeted for by, m in state.views if m.node_id == node_id != by.node_id}
 
@@ -193,8 +198,8 @@ def _greeted(state: ClusterState, node_id: str) -> set[bool | UnsetType]:
 def _may_have_newer_writes(state: ClusterState, node_id: str) -> bool:
     """True if this replica's disk may have writes that the others lack.
 
-    We assume so if this replica has not connected to any peer since the peers started,
-    because the peers may have started from outdated disks.
+    The peers may have been started from outdated disks. So we assume that this replica
+    may have newer writes if it has not connected to any peer since that peer started.
     """
     has_begun = any(status.cluster_id and status.term for status in state.statuses)
     return has_begun and _greeted(state, node_id) == {False}
@@ -259,8 +264,9 @@ def non_members(state: ClusterState) -> Iterator[Finding]:
     """Report replicas that run but are not members: not yet added, or removed."""
     members = [one.node_id for one in state.seen_by_leader]
     refused = {one for status in state.statuses for one in status.non_members}
-    # The advice lists the members to keep. Leave out any member that has never
-    # connected, because its id may be mistyped.
+    # The advice is a `registry member set` command, which must list all members to
+    # keep. Leave out a member that has no vote and has never connected, because its id
+    # may be mistyped.
     known = [one.node_id for one in state.seen_by_leader if one.votes or one.greeted]
     if members and (waiting := sorted(refused - {*members})):
         verb = (
@@ -271,7 +277,11 @@ def non_members(state: ClusterState) -> Iterator[Finding]:
 
 
 def _peers_in_contact(state: ClusterState, node_id: str) -> list[str]:
-    """Return the peers that get messages or refusals from this replica."""
+    """Return the peers that can tell that this replica is running.
+
+    Such a peer either gets messages from the replica, or reports that a connection with
+    the replica was refused in the handshake.
+    """
     return [
         status.node_id
         for status, member in state.views
@@ -305,9 +315,11 @@ def _is_unauthenticated(member: Member) -> bool:
 
 
 def _is_local_elsewhere(state: ClusterState, replica: Replica) -> bool:
-    """True if the replica has a loopback address, and we are on another machine.
+    """True if we missed the replica because its URL is local to another machine.
 
-    This happens if the replica runs in a container whose port is published to the host.
+    The replica advertises a loopback URL, but nothing listens there on our machine, and
+    the replica's Raft address is not a loopback address. This happens if the replica
+    runs in a container whose port is published to the container's host.
     """
     host = urlsplit(replica.url).hostname or ""
     raft = next((m.raft for _, m in state.views if m.node_id == replica.node_id), "")
@@ -347,8 +359,10 @@ def duplicates(state: ClusterState) -> Iterator[Finding]:
     """
     refusing: dict[str, list[str]] = {}
     for status, member in state.views:
-        # If the member is not connected, the replica that we asked is the duplicate.
-        # That replica reports the problem itself: see `complaints`.
+        # A duplicate id is reported in two situations. If the reporting replica is
+        # connected to the real member, it has refused a second process with that
+        # member's id. If it is not connected, the reporting replica is itself the
+        # duplicate. Skip that case, which the check `complaints` reports.
         if member.connected and DUPLICATE in member.trouble_codes:
             refusing.setdefault(member.node_id, []).append(status.node_id)
     for node_id, by in refusing.items():
@@ -360,8 +374,9 @@ def links(state: ClusterState) -> Iterator[Finding]:
     """Report each pair of running replicas that cannot connect to each other."""
     conflicts = conflicts_of(state)
     running = {status.node_id for status in state.statuses}
-    # Skip pairs with a refused certificate, which `certificates` reports. One side of
-    # such a pair may still show an older error.
+    # Collect the pairs in which one replica refuses the other's certificate. We skip
+    # them below, because the check `certificates` reports them. Skip both directions,
+    # as one of the two replicas may still show an older, different error.
     refused = {
         frozenset((status.node_id, member.node_id))
         for status, member in state.views
@@ -370,8 +385,9 @@ def links(state: ClusterState) -> Iterator[Finding]:
     for status, member in state.views:
         if member.node_id in conflicts.get(status.node_id, ()):
             continue
-        # If a replica's connection is refused, that replica reports the refusal itself:
-        # see `complaints`.
+        # Skip a connection that has no problem. Also skip one that was refused in the
+        # handshake: the refused replica reports that itself, and the check `complaints`
+        # shows it.
         if not member.trouble or TroubleCode.HELLO_REFUSED in member.trouble_codes:
             continue
         if frozenset((status.node_id, member.node_id)) in refused:

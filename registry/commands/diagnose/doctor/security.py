@@ -19,7 +19,11 @@ READ_KEY = "read_replica_key"
 
 
 def is_certificate_refused(member: Member) -> bool:
-    """True if the reporting replica or this member refuses the other's certificate."""
+    """True if a refused certificate affects the connection to this member.
+
+    ``member`` is an entry in some replica's status. Either that replica refuses the
+    member's certificate, or the member refuses that replica's certificate.
+    """
     codes = {TroubleCode.THEIR_CERTIFICATE, TroubleCode.OUR_CERTIFICATE}
     return not codes.isdisjoint(member.trouble_codes)
 
@@ -27,7 +31,9 @@ def is_certificate_refused(member: Member) -> bool:
 def certificates(state: ClusterState) -> Iterator[Finding]:
     """Report certificates that peers refuse, or would refuse on a new connection.
 
-    Both sides report a refusal, and the refusing side knows the reason best.
+    A refusal appears in the status of both replicas: the certificate's owner, and the
+    peer that refuses the certificate. We prefer the peer's report, as the peer knows
+    the reason best.
     """
     # Refusals, keyed by the certificate's owner and then by the refusing replica.
     refused: dict[str, dict[str, Member]] = {}
@@ -131,10 +137,11 @@ def open_http(state: ClusterState) -> Iterator[Finding]:
 def exposed_secrets(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
     """Report the problems that arise if no token has the permission `backup`.
 
-    Snapshots can then expose the secrets of health checks, and the snapshots lack the
-    key-value store. Unlike the doctor's other checks, this function sends its own
-    requests, as each replica has its own tokens file. ``named`` holds the addresses in
-    --url.
+    There are two: snapshots can expose the secrets of health checks, and snapshots lack
+    the key-value store.
+
+    Each replica has its own tokens file, so this function sends a request to each
+    replica. ``named`` holds the addresses in --url.
     """
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/access/snapshot", token)

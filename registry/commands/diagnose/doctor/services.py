@@ -95,10 +95,12 @@ def services_of(
     *,
     for_people: bool = False,
 ) -> Services:
-    """Check the services at an up-to-date replica. ``named`` is the list in --url.
+    """Ask an up-to-date replica about the services, and note their problems.
 
-    The notes leave out the services in ``reported``, whose states are already shown,
-    and those in ``excused``, which need no healthy instance.
+    ``named`` holds the addresses in --url. The notes leave out two sets of services:
+
+    - ``reported``: services whose problems the doctor already shows elsewhere.
+    - ``excused``: services that are allowed to have no healthy instance.
     """
     urls = current_urls(state, named)
     if not urls:
@@ -158,7 +160,11 @@ def _without_healthy(
 
 
 def _barred(names: Sequence[str]) -> Iterator[ServiceNote]:
-    """Report healthy services that callers cannot find under a name that is blocked."""
+    """Report healthy services that some lookups omit because of a name clash.
+
+    Two services can share a name, as `shop` and `Shop` do in DNS. The service that
+    registered second is then blocked: lookups of that name omit its instances.
+    """
     if names:
         shown = listed([plain(name) for name in names], MAX_NAMED)
         text = f"{shown}: another token's service had the name or a tag's name first"
@@ -190,9 +196,10 @@ def _all_ejected(
 
 
 def _machines(urls: list[str]) -> Iterator[ServiceNote]:
-    """Report machines whose status takes their instances off the list.
+    """Report machines whose instances are unlisted because of the machine itself.
 
-    A failed request is ignored, because older replicas do not support machines.
+    For example, the machine may be in maintenance. If the request fails, nothing is
+    reported, because older replicas do not support machines.
     """
     with suppress(CommandFailed):
         path = "/machines?troubled=true"

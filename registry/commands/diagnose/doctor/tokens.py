@@ -37,9 +37,11 @@ def stored_tokens(state: ClusterState) -> Iterator[Finding]:
 
 
 def lacking_files(state: ClusterState) -> Iterator[Finding]:
-    """Report tokens files that lack something that the cluster's own tokens need.
+    """Report replicas whose tokens file does not support the cluster's tokens.
 
-    The missing thing is an entry or an issuer.
+    The tokens that are stored in the cluster need two things from a replica's tokens
+    file. One is an entry with both `admin` and `backup`. The other is the issuer of
+    each account that logs in.
     """
     usages = {s.node_id: s.token_store for s in state.statuses if s.token_store}
     if ids := [
