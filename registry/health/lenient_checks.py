@@ -1,11 +1,11 @@
 """Decides whether the failure of a lenient check counts against its instance.
 
-A lenient check substitutes for a check that the registry cannot make, so it may fail
-although its service is healthy. A failure unlists the instance only if the instance
-depends on this check: the check has passed before, and no heartbeat has arrived for a
-whole TTL. Otherwise the instance stays listed until its lease ends. Earlier passes and
-heartbeat times are kept only in the leader's memory, so a new leader must observe them
-again.
+A client may ask for a check that the registry cannot run. The registry then runs an
+approximation of it, called a *lenient* check, which may fail although the service is
+healthy. A failure unlists the instance only if the instance depends on this check: the
+check has passed before, and no heartbeat has arrived for a whole TTL. Otherwise the
+instance stays listed until its lease ends. Earlier passes and heartbeat times are kept
+only in the leader's memory, so a new leader must observe them again.
 """
 
 from dataclasses import dataclass
@@ -66,12 +66,13 @@ class LenientChecks:
         if not checked.plan.is_lenient:
             return True
         known = self._of(checked)
-        # If the instance has several registrations, another one may be sending
-        # heartbeats, which we do not track.
+        # We track the heartbeats of only one registration. If the instance has several,
+        # another one may be sending heartbeats, so keep the instance listed.
         if known is None or not known.has_passed or len(slot.ids) > 1:
             return False
-        # Wait for the configured number of failures. With a short TTL, the other
-        # replicas may be asked for their opinion before that number is reached.
+        # Keep the instance listed until the check has failed the configured number of
+        # times. We can get here earlier: if the lease is short, the other replicas may
+        # be asked for a second opinion before that number is reached.
         if checked.judgement.failures < checked.plan.failures:
             return False
         is_watched = self._clock.now_s() - known.since_s >= checked.plan.lease_s

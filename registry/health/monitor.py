@@ -131,9 +131,12 @@ class HealthMonitor(Listener):
     ) -> None:
         """Set up the monitor.
 
-        ``renewer`` is the replica's heartbeat batcher, if it has one. ``since_s``
-        returns the lease time that has passed since a log position. If ``workers`` is
+        ``renewer`` is the replica's heartbeat batcher, if it has one. If ``workers`` is
         given, it runs the probes instead of ``prober``.
+
+        ``since_s`` takes a log position, and returns how long ago that entry was
+        applied. It counts only lease time, that is, time in which the registry could
+        accept heartbeats.
         """
         self._context = context
         self.since_s = since_s
@@ -250,7 +253,8 @@ class HealthMonitor(Listener):
 class Leadership:
     """The monitor's state for one term of this replica's leadership.
 
-    This object owns the scheduler, and receives the verdicts of second opinions.
+    This object owns the scheduler. When it asks the other replicas for a second opinion
+    on a failing check, it also receives the result of their vote.
     """
 
     def __init__(self, context: ReplicaContext, monitor: HealthMonitor) -> None:
@@ -262,15 +266,15 @@ class Leadership:
         self._checks: dict[InstanceKey, tuple[RunningCheck, ...]] = {}
         self._changed: dict[InstanceKey, None] = {}
         self._has_changed = asyncio.Event()
-        # The due time of the next check that has not been given to the scheduler yet.
-        # ``lag_s`` uses this time.
+        # Some checks may not have been given to the scheduler yet. This is when the
+        # next of them is due, so that ``lag_s`` can count their delay too.
         self._unentered_s = self._clock.now_s()
         # The checks that fail on this replica, but not on a majority of the replicas.
         self.partly: dict[RunningCheck, PartlyReachable] = {}
-        # ``unseen`` has the checks whose last two or more probes were inconclusive
-        # through the registry's own fault. The status of these checks may be wrong.
-        # After only one such probe, a check is in ``_missed`` but not yet in
-        # ``unseen``.
+        # The checks that the registry could not carry out through its own fault, so
+        # that their probes were inconclusive. One such probe puts a check into
+        # ``_missed``. A second one in a row also puts it into ``unseen``, which means
+        # that the check's status may be wrong.
         self.unseen: set[RunningCheck] = set()
         self._missed: set[RunningCheck] = set()
         self.lenient = LenientChecks(self._clock)
@@ -318,8 +322,9 @@ class Leadership:
             slot = self._catalog.instances.slot_of(lease.registration)
             return slot.ids[-1] == lease.registration.service_id
         for checked in checks:
-            # The check is delegated to a worker, which should have reported a pass by
-            # now. Probe it again.
+            # If a worker repeats this check, the worker should have reported a pass
+            # before the lease became due. So treat the check as not yet run, which
+            # makes us probe it again.
             if checked.order:
                 checked.has_run = False
             if not checked.has_run and not checked.judgement.failures:
@@ -379,7 +384,11 @@ class Leadership:
         vars(self).clear()
 
     async def _watch_capacity(self) -> None:
-        """Sample the probe count, and renew leases whose checks are delayed."""
+        """Periodically count the probes in flight, and look for delayed checks.
+
+        If the registry is late with a check's probe or second opinion, the instance's
+        lease is renewed without a probe.
+        """
         while True:
             await asyncio.sleep(LOOK_EACH_S)
             self.counts.append(self.probes)
@@ -395,15 +404,16 @@ class Leadership:
                 waiting.clear()
 
     async def _enter_all(self) -> None:
-        """Spread the first probes over one interval, oldest lease renewal first.
+        """Schedule the first probes of a new leader, spread over one interval.
 
-        The order matters if leaders change more often than once per interval. With a
-        random order, every leader could then miss the same instances, until their
-        leases end.
+        The instances whose leases were renewed longest ago go first. This order matters
+        if leaders change more often than once per interval. With a random order, every
+        leader could then miss the same instances, until their leases end.
 
-        While checks are late, each iteration of the event loop schedules as many checks
-        as the scheduler may start. Otherwise the checks that are already scheduled
-        would run several times before the remaining checks had run at all.
+        If checks are running late, this method speeds up: in each iteration of the
+        event loop, it schedules as many checks as the scheduler may start. Otherwise
+        the checks that are already scheduled would run several times before the
+        remaining checks had run at all.
         """
         waiting: list[tuple[int, int, InstanceKey]] = []
         async for keys in self._lane.slices(self._catalog.instance_keys()):
@@ -507,8 +517,9 @@ class Leadership:
     def _is_new_container(self, own: Registration) -> bool:
         """True if a Docker sync made this registration for a new container.
 
-        The container is not new if its program had registered itself before, and the
-        sync's registration has only now taken over.
+        The program in a container may also register itself. If it did so first, and the
+        sync's registration has only now taken the place of the program's own, the
+        container does not count as new.
         """
         syncs = self._catalog.syncs.records
         if own.copy is None or syncs[own.copy.sync].report.kind != "docker":
@@ -601,10 +612,11 @@ class Leadership:
     def _store_silence(
         self, checked: RunningCheck, slot: Slot, result: ProbeResult
     ) -> None:
-        """Update an expired instance's cause if its port stops or starts responding.
+        """Record that an expired instance's port has stopped or started responding.
 
-        The cause matters because an instance can count as replaced only if its port
-        does not respond.
+        This is stored in the instance's cause. It matters because the catalog records
+        whether new instances have replaced failed ones, and a failed instance can count
+        as replaced only if its port does not respond.
         """
         cause = cause_texts.check_failed(result.cause)
         # Read this check's own cause, since the instance's cause may come from another
@@ -628,10 +640,12 @@ class Leadership:
         return delay_s * (1 - JITTER * share)
 
     def _retry_s(self, checked: RunningCheck, delay_s: float) -> float:
-        """Return the retry delay of an unlisted instance. Load lengthens it.
+        """Return how long to wait before probing an unlisted instance again.
 
-        Quick retries of unlisted instances must leave capacity for the listed ones. A
-        probe of a closed port ends at once, and so uses no capacity.
+        The result is normally ``delay_s``. While over half of the probe limit is in
+        use, it can be longer, so that quick retries leave capacity for the listed
+        instances. A closed port keeps the short delay, because its probe ends at once
+        and so uses no capacity.
         """
         is_closed = checked.result is not None and checked.result.is_unreachable
         if self.scheduler.is_crowded and not is_closed:
@@ -648,7 +662,11 @@ class Leadership:
     def _ignore_failure(
         self, checked: RunningCheck, slot: Slot, started_s: float
     ) -> None:
-        """Ignore a failed probe, and undo the status that earlier failures set."""
+        """Ignore a failed probe, because the instance still sends heartbeats.
+
+        This is for lenient checks (see ``lenient_checks``). If earlier failed probes
+        have made the instance unhealthy, it becomes healthy again.
+        """
         self._seen(checked)
         self._enter(checked, started_s + checked.plan.interval_s - self._clock.now_s())
         if kind_of(slot.cause) in FOUND_UNHEALTHY:
@@ -759,9 +777,10 @@ class Leadership:
             self.partly.pop(checked, None)
             if checked.judgement.may_still_start(self._clock.now_s()):
                 return
-            # The check may not have failed often enough yet. In that case, the other
-            # replicas were asked early, only so that a passed probe there could renew
-            # the lease.
+            # The replicas agree that the check fails, but it may not have failed the
+            # configured number of times yet. That happens if we asked them early, in
+            # the hope that one of their probes would pass and renew the lease. In that
+            # case, do not make the instance unhealthy yet.
             is_early = checked.judgement.must_wait
             if not is_early and self.lenient.may_delist(checked, slot):
                 self._statuses.put(checked, Status.UNHEALTHY, checked.unhealthy_cause)
@@ -781,7 +800,11 @@ class Leadership:
             self._statuses.put(checked, Status.HEALTHY, cause)
 
     def undecided(self, checked: RunningCheck) -> None:
-        """Probe again soon, because a Suspect or status command did not commit."""
+        """Probe again soon, because the last probe led to no decision.
+
+        Either the request for a second opinion did not commit or got no answer, or a
+        status change did not commit.
+        """
         checked.has_run = True
         if not checked.judgement.must_wait:
             self._probe_within(checked, min(SOON_S, checked.plan.interval_s))

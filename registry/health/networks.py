@@ -20,8 +20,9 @@ MAX_REMEMBERED = 4_096
 
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
 _MAPPED = ipaddress.IPv6Network("::ffff:0:0/96")
-# The leading bytes of the addresses that can stand for another address. IPv4-mapped and
-# 6to4 addresses are examples: see ``_reachable_addresses``.
+# An address that begins with these bytes may be another way to write a different
+# address. For example, IPv4-mapped and 6to4 addresses are IPv6 addresses that contain
+# an IPv4 address. See ``_reachable_addresses``.
 _AMBIGUOUS = (b"\x00", b"\x20\x02")
 _LOOPBACK: dict[Address, Address] = {
     # A connection to the unspecified address reaches this machine.
@@ -69,7 +70,10 @@ class NetworkRules:
         return ""
 
     def _literal_refusal(self, host: str) -> str:
-        """Return why an IP address is refused; '' if allowed, or given a host name."""
+        """Return why the rules refuse ``host``, if it is an IP address.
+
+        Return '' if the address is allowed, or if ``host`` is a host name.
+        """
         bare = host[1:-1] if host.startswith("[") and host.endswith("]") else host
         return self._refusal_of(raw) if (raw := packed(bare)) else ""
 

@@ -33,7 +33,11 @@ Failing = Mapping[str, CheckResult]
 
 
 class CheckStatus(NamedTuple):
-    """The status of one check, and the cause that it would give to its instance."""
+    """The status of one check, with a text that explains it.
+
+    If this check decides the status of its instance, ``cause`` becomes the instance's
+    cause.
+    """
 
     status: Status
     cause: str
@@ -51,8 +55,8 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
     generation: int
     plan: Plan
     judgement: Judgement
-    # The last probe's result. None if the probe passed and the check is unnamed, since
-    # the catalog stores no result for such a check.
+    # The last probe's result. A check without an id does not keep a passed result, and
+    # has None instead, since the catalog stores no result for such a check.
     result: ProbeResult | None = None
     # The cause to store if the other replicas agree that the check fails.
     unhealthy_cause: str = ""
@@ -79,11 +83,18 @@ class RunningCheck(msgspec.Struct, gc=False, eq=False):
     order: int = 0
 
     def service(self) -> str:
-        """Return the check's service name, or "machine" for a machine's check."""
+        """Return the name of the service that this check belongs to.
+
+        A check can also belong to a whole machine. The result is then "machine".
+        """
         return "machine" if is_machine(self.key) else self.key[0]
 
     def holder(self) -> str:
-        """Return the name that the check counts under in ``fair_queue``."""
+        """Return the name under which this check shares the probe limit with others.
+
+        That is its service's name, with a prefix if the check has a long timeout. See
+        ``fair_queue``.
+        """
         return counted_as(self.service(), self.plan.timeout_s)
 
     def is_of(self, lease: Lease) -> bool:
@@ -123,9 +134,9 @@ def stored_status(check_id: str, slot: Slot, failing: Failing) -> CheckStatus:
     if not check_id or slot.status is Status.HEALTHY:
         return CheckStatus(slot.status, slot.cause)
     stored = _stored(check_id, slot, failing)
-    # The instance's cause includes the name of the failing check only if the instance
-    # has several checks. If this check is the only one that fails, the instance's cause
-    # is already correctly worded for it, so return that cause.
+    # If this check is the only one that fails, the instance's cause describes this
+    # check, so return that cause. It already has the right wording, which names the
+    # failing check only if the instance has several checks.
     is_only = stored.status is slot.status and len(failing) == 1
     return CheckStatus(slot.status, slot.cause) if is_only else stored
 

@@ -35,7 +35,8 @@ from registry.health.guarded_prober import DEFECT
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
 TICKS_PER_S = 200
-# Checks run in groups, at ticks that are multiples of one of these numbers. Each number
+# The scheduler measures time in ticks, and starts checks in groups. To join a group, a
+# check is moved back to a tick that is a multiple of one of these numbers. Each number
 # divides the previous number, and also TICKS_PER_S.
 GROUP_TICKS = (20, 10, 2)
 # A check may run early in order to join a group. For each second that is left until the
@@ -51,12 +52,13 @@ MAX_AT_ONCE = 3_072
 # probes are allowed only if the replica has spare memory.
 BASE_AT_ONCE = 1_024
 # TURN_WORK is the budget for starting probes in one iteration of the event loop. A
-# probe in a worker process costs 1, and a probe on this loop costs LOCAL_WORK. A local
-# probe costs more because it does its work in later iterations, where the pacer cannot
-# measure that work.
+# probe costs 1 if a worker process runs it, and LOCAL_WORK if this process does. A
+# local probe is charged more because it does its work in later iterations. The pacer,
+# which limits the CPU time of background work, cannot measure that work.
 TURN_WORK, LOCAL_WORK = 32, 16
-# A busy event loop makes few iterations. So once checks are HURRY_AFTER_S late, the
-# budget per iteration is raised to HURRIED_TURN_WORK.
+# A busy event loop makes few iterations per second, and so starts few probes. Once
+# checks are HURRY_AFTER_S late, the budget per iteration is therefore raised from
+# TURN_WORK to HURRIED_TURN_WORK.
 HURRY_AFTER_S, HURRIED_TURN_WORK = 0.02, 256
 # Empty buckets are removed once there are more than SPARE_BUCKETS + 2 * (number of
 # checks) buckets.
@@ -261,7 +263,11 @@ class Scheduler[Key: Hashable]:
         return True
 
     def _start(self) -> bool:
-        """Start due probes within the limits. Return False if more can start now."""
+        """Start the probes that are due, as far as the limits allow.
+
+        Return False if this iteration's budget ran out while more probes could start.
+        The calling code should then call again in the next iteration.
+        """
         budget = HURRIED_TURN_WORK if self.lag_s > HURRY_AFTER_S else TURN_WORK
         others, ailing = self._lanes
         while True:

@@ -63,16 +63,18 @@ MAX_ITEMS = 64
 # Every replica, of any version, can run at least this many second-opinion probes at
 # once.
 LEAST_OPEN = 256
-# The time allowed for the round trip to the other replicas through the log. The probe's
-# timeout is added to it.
+# How long the leader waits for second opinions, in addition to the probe's timeout. In
+# this time, the question must reach the other replicas through the log, and their
+# answers must come back the same way.
 ANSWER_S = 2.0
 # The checks in one Suspect command share one deadline for their answers. So checks are
 # put into the same command only if their timeouts differ by less than this.
 SIMILAR_TIMEOUT_S = 10.0
 
-# A follower queues this many questions for each probe that it can run at once. Beyond
-# that, it drops the oldest questions from the longest queue, because those questions
-# would be answered too late. Each group of services has its own queue.
+# Limits the questions that wait at a follower: at most this many for each probe that
+# the follower can run at once. Further questions would be answered too late. Groups of
+# similar services have separate queues (see ``fair_queue``), and over the limit, the
+# follower drops the oldest questions of the longest queue.
 WAITING_PER_OPEN = 4
 # A follower skips a question that has been queued for longer than this, as the answer
 # would come too late.
@@ -115,7 +117,10 @@ class Question:
 
 @dataclass(slots=True, eq=False)
 class Round:
-    """The checks of one Suspect command on which the vote is not decided yet."""
+    """A batch of questions that the leader has asked in one Suspect command.
+
+    ``questions`` has those on which the vote is not decided yet.
+    """
 
     others: frozenset[str]
     questions: list[Question]
@@ -159,8 +164,8 @@ class SecondOpinion:
         self._waiting = FairQueue(RunningCheck.holder, self._places)
         self._open: dict[RunningCheck, Question] = {}
         self._wake = asyncio.Event()
-        # Our Suspect commands that are not committed yet. Maps a command's (time,
-        # items) to its questions.
+        # The batches of questions whose Suspect command we have proposed, but which is
+        # not committed yet. The key is the command's timestamp and its items.
         self._proposed: dict[tuple[int, tuple[Suspicion, ...]], Round] = {}
         self._last_at_ms = 0
         # Maps the log position of each committed Suspect command to its questions.
@@ -464,8 +469,9 @@ class OpinionGiver(Listener):
     async def _probe(self, asked: _Asked) -> None:
         await self._lane.pause()
         probes = self._probes(asked)
-        # Await a single probe directly in this task, so that the pacer measures the
-        # probe's CPU time.
+        # The pacer limits the CPU time that background work takes from the event loop.
+        # If there is just one probe, await it directly in this task, so that the pacer
+        # measures the probe's CPU time.
         if len(probes) == 1:
             results = [await probes[0]]
         else:

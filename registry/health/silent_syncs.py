@@ -46,10 +46,11 @@ from registry.state.catalog.records import Slot
 from registry.state.catalog.syncs.syncs import GONE_S, REPORT_EACH_S, SyncRecord
 
 LOOK_EACH_S = 1.0
-# How often the other replicas are asked about a port that the leader has never reached.
+# If the leader has never reached a port, its own failed probes prove nothing. It then
+# asks the other replicas about that port at this interval.
 ASK_EACH_S = 30.0
-# How long dead-looking instances stay listed if many fail at once. By default, a mass
-# expiry holds back leases for the same time.
+# If many instances seem to die at once, they stay listed for up to this long. By
+# default, the registry waits equally long when many leases expire at once.
 HOLD_S = 300.0
 
 log = structlog.get_logger()
@@ -67,7 +68,12 @@ class SilentSyncs(Listener):
         since_s: Callable[[int], float],
         are_leases_held: Callable[[], bool],
     ) -> None:
-        """``since_s`` returns the lease time that has passed since a log position."""
+        """Set up the task.
+
+        ``since_s`` takes a log position, and returns how long ago that entry was
+        applied. It counts only lease time, that is, time in which the registry could
+        accept heartbeats.
+        """
         self.context = context
         self.ports = ports
         self.max_probes = max_probes
@@ -96,8 +102,8 @@ class SilentSyncs(Listener):
     def held(self) -> int | None:
         """The number of instances that stay listed only because many failed at once.
 
-        The count leaves out instances whose service is allowed to be empty. The value
-        is None while no mass failure is keeping instances listed.
+        The value is None while no such mass failure is keeping instances listed. An
+        instance is not counted if its service is declared to need no instances.
         """
         leadership = self._leadership
         return leadership.needed if leadership and leadership.is_holding else None
@@ -154,7 +160,8 @@ class _Leadership:
         # The ports in ``_unsure`` whose last probe failed at the other replicas.
         self._failed_there: set[RunningCheck] = set()
         self._held_since_s: float | None = None
-        # When to decide again whether to keep holding back the unlisting of instances.
+        # After a mass failure, the failed instances stay listed for a while. This is
+        # when we next decide whether they should still stay listed.
         self._judge_s = 0.0
         self.opinions = SecondOpinion(context, self)
         # The instances to compare with the catalog in the next iteration of ``run``.
@@ -301,7 +308,8 @@ class _Leadership:
     async def _unlist_dead(self) -> None:
         """Unlist the dead instances, unless too many have failed at once.
 
-        If the instances stay listed for that reason, later probes find them dead again.
+        After such a mass failure, they stay listed and are dropped from ``_dead``. That
+        loses nothing, because later probes will find them dead again.
         """
         is_due = self._held_since_s is not None and self._clock.now_s() >= self._judge_s
         if self._dead or is_due:
@@ -342,10 +350,12 @@ class _Leadership:
             )
 
     def _is_at_risk(self, key: InstanceKey, sync: str) -> bool:
-        """True if the sync is overdue, and the instance's last probe did not pass.
+        """True if an instance may have died together with its sync.
 
-        A sync is overdue after two report intervals. Two intervals are enough, because
-        if a network breaks, all syncs in that network fall silent within one interval.
+        That is the case if the instance's last probe did not pass, and its sync has not
+        reported for two report intervals. This wait is enough to recognize a mass
+        failure: if a network breaks, all syncs in that network fall silent within one
+        interval.
         """
         record = self._catalog.syncs.records.get(sync)
         if record is None or record.is_applied:

@@ -56,7 +56,8 @@ class StandingOrder(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     number: int
     target: ProbeTarget
-    # The service name under which this check counts in `fair_queue`.
+    # The probe limit is shared fairly among services (see `fair_queue`). This is the
+    # service name that this check's probes are counted under.
     holder: str
     due_s: float
     period_s: float
@@ -111,8 +112,8 @@ class _Given(msgspec.Struct, gc=False):
     checked: RunningCheck
     period_s: float
     due_s: float
-    # If we have asked the worker to hand the check back: the latest time for the
-    # check's next probe.
+    # When we ask the worker to hand the check back, we can set a deadline for the
+    # check's next probe. This is that deadline, or infinity if there is none.
     by_s: float = inf
 
 
@@ -155,7 +156,10 @@ class StandingOrders:
 
     @property
     def lag_s(self) -> float:
-        """How long checks have waited to return from a worker to the scheduler."""
+        """How long the checks that the workers have dropped have been waiting.
+
+        These checks are not probed until ``run`` has put them back into the scheduler.
+        """
         return max(0.0, self._clock.now_s() - self._ended_s)
 
     def limit(self, max_at_once: int) -> None:

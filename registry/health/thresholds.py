@@ -50,8 +50,9 @@ SOON_S = 1.0
 # A new registration is probed every SOON_S for at most this long.
 WARM_S = 60.0
 INCONCLUSIVE_RETRY_S = 10.0
-# The usual time that a second opinion takes, in addition to the probes' timeout. The
-# calculation of a lease's length uses ``check_plan.OPINIONS_S`` instead of this value.
+# How long the other replicas usually take to give a second opinion, not counting the
+# timeout of their probes. ``check_plan.OPINIONS_S`` is a separate allowance for the
+# same step, which is used to calculate the length of a lease.
 ANSWERED_S = 2.0
 # How often the other replicas are asked about an unhealthy instance. The instance may
 # have recovered, with only the leader unable to reach it.
@@ -116,9 +117,9 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
 
     _plan: Plan
     status: Status
-    # If the check existed before this leader took over, this is the time of that
-    # takeover, and the check is probed at its normal interval from the start. For newer
-    # checks, this is infinity.
+    # When this leader took over the check from a former leader. Such a check is probed
+    # at its normal interval from the start. The value is infinity for a check that was
+    # registered under this leader.
     begun_s: float = math.inf
     is_expired: bool = False
     # Until this time, failed probes do not make a starting instance unhealthy.
@@ -144,8 +145,9 @@ class Judgement(msgspec.Struct, gc=False, eq=False):
     def __post_init__(self) -> None:
         plan = self._plan
         self._ask_after = plan.failures
-        # Guess when the former leader last renewed the lease. The real time is usually
-        # no earlier than this guess.
+        # The instance was alive when the former leader last renewed its lease, so
+        # estimate that time. The estimate is cautious: the real renewal was usually at
+        # this time or later.
         self._life_s = self.begun_s - max(plan.lease_s / 3, plan.interval_s)
         self._backoff = math.ceil(math.log2(plan.interval_s / self.soon_s))
 

@@ -37,7 +37,11 @@ AWAITED: web.RequestKey[asyncio.Future[None]] = web.RequestKey("awaited")
 
 
 class Source(msgspec.Struct, frozen=True, gc=False):
-    """Lets the fast path repeat a response without the handler and the guard.
+    """Tells the fast path how to cache a response, and how to keep it current.
+
+    The *fast path* (``registry.http.fast``) answers frequent requests without aiohttp.
+    With a ``Source``, it can answer a repeated read without running the handler, or the
+    ``Guard`` that authorizes requests.
 
     The response must depend only on the request target, the client's token and the
     headers in ``Mount.varying``. The fast path calls ``render`` again only when
@@ -52,16 +56,19 @@ class Source(msgspec.Struct, frozen=True, gc=False):
     version: Callable[[], Hashable]
     # Returns the current 200 response, or None if the handler must run.
     render: Callable[[], Reply | None]
-    # Returns the body of the current ``version`` for a given second of the wall clock,
-    # or None if the handler must run.
+    # For a body that changes with the time even while ``version`` stays the same. Takes
+    # a second of the wall clock, and returns the body for that second, or None if the
+    # handler must run.
     body_at: Callable[[int], bytes | None] | None = None
-    # Returns the headers that say when this replica last heard from the leader. These
-    # headers must be adjacent in the response. All ``Source`` objects that share this
-    # function must need the same headers.
+    # Returns the headers that say when this replica last heard from the leader. The
+    # fast path replaces these headers as one block, so they must be adjacent in the
+    # response. It also caches the result per function, so all ``Source`` objects that
+    # share this function must need the same headers.
     contact: Callable[[], Headers] | None = None
-    # Returns the read barrier that a repeated read must pass before ``version`` is
-    # checked. If the handler then has to run anyway, the handler finds the barrier's
-    # future in ``request[AWAITED]``.
+    # For a read that must first wait until this replica has caught up (a read barrier).
+    # Returns a future, which the fast path awaits before it checks ``version``. If the
+    # handler then has to run anyway, the handler finds that future in
+    # ``request[AWAITED]``.
     barrier: Barrier | None = None
 
 
@@ -96,8 +103,8 @@ class Stream(msgspec.Struct, frozen=True):
 
     headers: Headers
     pieces: AsyncGenerator[bytes]
-    # Returns a context manager that is active while the stream is sent. Its argument is
-    # a function that aborts the stream.
+    # Called with a function that aborts the stream. It returns a context manager, which
+    # stays entered while the stream is sent.
     holding: Callable[[Callable[[], None]], AbstractContextManager[object]] = (
         nullcontext
     )
@@ -148,9 +155,11 @@ class _StreamPayload(Payload):
 
 
 class Held(msgspec.Struct, frozen=True):
-    """A handler returns this to be called again after a change or a timeout.
+    """A handler's way to make a request wait, as in a blocking query.
 
-    After the timeout, the request has ``HAS_WAITED`` and the handler must respond.
+    The handler returns this instead of a response, and is called again after a change
+    or a timeout. After the timeout, the request has ``HAS_WAITED`` and the handler must
+    respond.
     """
 
     # Requests for which this value is equal wait for the same change.
@@ -159,7 +168,8 @@ class Held(msgspec.Struct, frozen=True):
     # cancelled when no request waits for it any more.
     change: Callable[[], asyncio.Future[None]]
     wait_s: float
-    # True if the clients race each other after the change, and only one can win.
+    # True if the waiting clients compete for something that only one of them can get,
+    # such as a lock. If many are waiting, one is then woken before the others.
     is_race: bool = False
 
 

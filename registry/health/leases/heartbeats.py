@@ -53,8 +53,9 @@ MAX_IDS, MAX_CHECKED_IDS = 128, 200
 # report that fills the batch may exceed the byte limit, but the batch still fits into
 # one log entry.
 MAX_REPORTS, MAX_REPORT_BYTES = 64, 16 * 1024
-# A renewal's long delay is capped at this fraction of the time that is left until its
-# request's deadline.
+# A renewal may wait for its batch for a short or a long time (see `batch_delay.py`). A
+# long wait uses at most this fraction of the time that is left until the request's
+# deadline.
 DEADLINE_SHARE = 0.1
 # How long we keep waiting for a proposal after the proposal's deadline. The consensus
 # layer normally fails the proposal before that, with a more precise error.
@@ -88,13 +89,15 @@ class _Gathering:
         self.reports: list[bytes] = []
         self.report_bytes = 0
         self.reported: Shared[Reported] | None = None
-        # ``held`` has the sender and arrival time of each renewal that waits with a
-        # long delay. ``held_keys`` has the instances of those renewals.
+        # The renewals in this batch that were given a long wait (see `batch_delay.py`).
+        # ``held`` has the sender and the arrival time of each, and ``held_keys`` has
+        # their instances.
         self.held: list[tuple[Sender, float]] = []
         self.held_keys: set[InstanceKey] = set()
         self.due_s = inf
-        # ``latest_s`` is the latest deadline of all renewals in the batch.
-        # ``earliest_s`` is the earliest deadline of the renewals with a long delay.
+        # Each renewal comes from a request with a deadline. ``latest_s`` is the latest
+        # deadline in the batch. ``earliest_s`` is the earliest deadline among the
+        # renewals in ``held``.
         self.latest_s = 0.0
         self.earliest_s = inf
 
@@ -126,11 +129,11 @@ class HeartbeatBatcher(Listener):
         # A batch with this many ids is sent at once, if no other Renew is in flight.
         self._enough = ENOUGH_IDS
         self._in_flight = 0
-        # True if the last heartbeat with the short delay (SHORT_WAIT_S) was alone in
-        # its batch.
+        # True if the last heartbeat that was allowed to wait only briefly
+        # (SHORT_WAIT_S) turned out to be alone in its batch.
         self._was_alone = False
-        # The number of tasks that will propose long-delayed renewals, but have not
-        # started yet.
+        # ``flush`` creates tasks that propose a batch. This counts those tasks that
+        # have not started yet, and that carry renewals which were given a long wait.
         self._unproposed = 0
         self._timer: asyncio.Handle | None = None
         self._waiting = 0
@@ -139,10 +142,11 @@ class HeartbeatBatcher(Listener):
         context.listen(self)
 
     def is_holding(self) -> bool:
-        """True while a renewal is waiting with a long delay.
+        """True while the batch has a renewal that was given a long wait.
 
-        Long delays are given only while the lease clock runs, so this implies that the
-        replica could accept writes a moment ago.
+        A renewal gets a long wait only while the lease clock runs, and that clock stops
+        when the replica cannot accept heartbeats. So True also means that the replica
+        could accept writes a moment ago.
         """
         return bool(self._gathering.held)
 
@@ -247,9 +251,9 @@ class HeartbeatBatcher(Listener):
         self.flush()
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        # If another replica's write has changed an instance whose renewal we are
-        # delaying, send the renewal at once. Because of that write, the renewal may now
-        # change the instance's status.
+        # Another replica's write may have changed an instance whose renewal is waiting
+        # in our batch. After that write, the renewal may do more than extend the lease:
+        # it may change the instance's status. So send the batch at once.
         held_keys = self._gathering.held_keys
         if held_keys and not held_keys.isdisjoint(keys):
             self._send_by(-inf)
@@ -267,8 +271,9 @@ class HeartbeatBatcher(Listener):
             gathering.held_keys.add(instance_key(lease.registration))
         gathering.earliest_s = min(gathering.earliest_s, deadline_s)
         if self._is_reader:
-            # Align the delay to the wall clock. All read replicas then send at the same
-            # moments, and their renewals share one log entry.
+            # Shorten the wait so that it ends at a multiple of LONG_WAIT_S on the wall
+            # clock. All read replicas then send their batches at the same moments, and
+            # their renewals share one log entry.
             wall_s = self._context.clock.wall_ms() / 1000
             wait_s = min(wait_s, LONG_WAIT_S - wall_s % LONG_WAIT_S)
         self._send_by(now_s + wait_s)
@@ -287,10 +292,10 @@ class HeartbeatBatcher(Listener):
             self._timer = self._loop.call_soon(self.flush)
 
     def _expect(self, answered: int) -> None:
-        """Set how many heartbeats the next batch waits for.
+        """Decide how many heartbeats make the next batch full enough to send.
 
-        ``answered`` is the number of clients that were just answered, and may soon send
-        again.
+        ``answered`` is the number of clients whose heartbeats were just answered. These
+        clients may soon send again, so the next batch expects most of them.
         """
         gathered = len(self._gathering.ids)
         self._was_alone = answered <= 1 and not self._gathering.has_short_wait
@@ -301,10 +306,10 @@ class HeartbeatBatcher(Listener):
     def flush(self) -> bool:
         """Propose the current batch in the next iteration of the event loop.
 
-        Returns True while long-delayed renewals are still waiting for that iteration.
-        The calling code must not propose any other command until those renewals are
-        proposed. Otherwise an old passing report could undo a later failure, or apply
-        to a new registration.
+        Returns True if renewals that were given a long wait have not been proposed yet.
+        The calling code must then wait before it proposes any other command, so that
+        this command does not overtake them. Otherwise an old report that a check passed
+        could undo a later failure, or be applied to a new registration.
         """
         if self._timer is not None:
             self._timer.cancel()

@@ -41,7 +41,11 @@ class Postponement:
         )
 
     def takes(self, view: ClusterView, now_s: float, span_s: float) -> bool:
-        """True if the last ``span_s`` seconds must not count as lease time."""
+        """True if the lease clock should skip the last ``span_s`` seconds.
+
+        It skips them if a replica is overloaded, unless that would exceed the limit
+        ``MOST_S``. Skipped time does not count against any lease.
+        """
         while self._stops and self._stops[0][0] < now_s - WINDOW_S:
             self._spent_s -= self._stops.popleft()[1]
         if self._spent_s + span_s > MOST_S or not self._is_wanted(view):

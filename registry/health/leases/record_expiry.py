@@ -19,7 +19,11 @@ EACH_S = 10.0
 
 
 class RecordExpiry:
-    """Deletes old records on the leader. ``now_s`` returns the lease time."""
+    """Deletes old records on the leader.
+
+    ``now_s`` reads the lease clock, which runs only while the registry can accept
+    heartbeats.
+    """
 
     def __init__(
         self,

@@ -41,7 +41,7 @@ def _next_trim(context: ReplicaContext) -> Trim | None:
         return None
     kind = max(sizes, key=sizes.__getitem__)
     count = past.count_of(catalog, kind)
-    # Delete at most a tenth of these records at a time, since another kind of record
-    # may then use the most memory.
+    # Delete at most a tenth of these records at a time. After that, another kind of
+    # record may be the largest, and should be trimmed instead.
     keep = count - ceil(count * min(0.1, excess_bytes / sizes[kind]))
     return Trim(records=kind, keep=keep, at_ms=context.clock.wall_ms())

@@ -14,20 +14,26 @@ from registry.health.probes.causes import ProbeFailure, failure_in
 from registry.ports import ProbeResult, ProbeTarget
 from registry.support.bounded_map import BoundedMap
 
-# If a server accepts only the host name that is normally tried second, that name is
-# tried first for this long. This avoids harmful requests: Django, for example, mails
-# its administrators about each request with a wrong Host.
+# A probe tries two host names, one after the other. If a server accepts only the
+# second, we remember that for this long, and try that name first. This avoids requests
+# that do harm: Django, for example, mails its administrators about each request with a
+# wrong Host.
 REMEMBERED_S = 600.0
 MAX_REMEMBERED = 10_000
 
-# The statuses with which servers refuse a host name without acting on the request.
+# The HTTP statuses that servers return if they do not accept the name in the Host
+# header. The server has then not acted on the request.
 _REFUSALS = frozenset({400, 403, 404, 421})
 _OF_TLS = (ProbeFailure.CERTIFICATE, ProbeFailure.HANDSHAKE)
 _NOT_CONNECTED = (ProbeFailure.REFUSED, ProbeFailure.UNREACHABLE)
 
 
 class Aliases:
-    """Remembers the checks that pass only under the host name that is tried second."""
+    """Decides which of a check's two host names to try first.
+
+    If a check passes only under the name that is normally tried second, this class
+    reverses the order for a while.
+    """
 
     def __init__(self) -> None:
         # Maps each remembered check to a deadline. Until then, the check tries its two
@@ -67,10 +73,11 @@ def may_try_again(
 
 
 def better(first: ProbeResult, second: ProbeResult) -> ProbeResult:
-    """Choose between two probe results, one for each host name.
+    """Choose which result to report, after probing under both host names.
 
-    A failure may only mean that the server refuses the host name. So this function
-    prefers the result that is less likely to be such a refusal.
+    One of the probes may have failed just because the server does not accept that name
+    in the Host header. Such a failure says little about the instance, so this function
+    prefers the result that is less likely to be one.
     """
     if second.passed or second.wrong_status >= 500 > first.wrong_status:
         return second

@@ -81,7 +81,11 @@ class ProbeFailure(Enum):
 
 
 def failure_in(output: str) -> ProbeFailure:
-    """Classify a failed probe's output, which an older version may have stored."""
+    """Return the kind of failure that a failed probe's output describes.
+
+    The output may come from the catalog, where an older version of the registry may
+    have stored it.
+    """
     return next(one for one in ProbeFailure if re.search(one.value, output))
 
 
@@ -141,9 +145,9 @@ def failure_of(error: Exception) -> ProbeResult:
 
 def most_telling(causes: list[str]) -> str:
     """Return the most informative of the causes for one host name's addresses."""
-    # The registry's own failure comes first, since it leaves open whether the target
-    # would respond. "No route" comes last: a missing route for IPv4 or IPv6 says less
-    # than the failure of the other address family.
+    # Prefer a failure that is the registry's own fault, since the target might have
+    # responded at that address. Choose "no route" last: if there is no route for IPv4,
+    # for example, the failure over IPv6 says more.
     return min(causes, key=lambda words: (words not in _OURS, words == NO_ROUTE))
 
 

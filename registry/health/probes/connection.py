@@ -85,14 +85,15 @@ class Connection(asyncio.Protocol):
         *,
         if_closed: str = "",
     ) -> None:
-        """Begin TLS, or close the connection and raise NotReached.
+        """Make the TLS handshake. If it fails, close and raise NotReached.
 
         ``if_closed`` is the cause to report if the peer closes the connection.
 
-        If too many handshakes are pending, the oldest handshake frees its TLS state,
-        but the probe that began it keeps waiting. If that probe's server hangs, the
-        probe still times out as usual. If the server does respond, the handshake cannot
-        continue, and the probe is inconclusive.
+        ``under_way`` has the prober's pending handshakes. If there are too many, this
+        call frees the TLS state of the oldest one to save memory. The probe that began
+        that oldest handshake keeps waiting. If its server hangs, the probe times out as
+        usual. If its server does respond, the handshake cannot continue without the
+        state, so the probe is inconclusive.
         """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         if len(under_way) >= MAX_HANDSHAKES:
@@ -129,7 +130,8 @@ class Connection(asyncio.Protocol):
         while True:
             try:
                 if self._incoming.pending:
-                    # No TLS record is longer than SLICE_BYTES.
+                    # This reads a whole TLS record, since none is longer than
+                    # SLICE_BYTES.
                     return self._tls.read(SLICE_BYTES)
             except ssl.SSLWantReadError:
                 self._send(self._outgoing.read())
@@ -246,10 +248,10 @@ async def connect_to_any(addresses: Sequence[str], port: int) -> Connection:
 
 
 def _has_route(address: str, port: int) -> bool:
-    """True if the address is routable. This sends no packet.
+    """True if this machine has a route to the address. This sends no packet.
 
-    If a connection to a routable address fails with EADDRNOTAVAIL, that means that no
-    local port is free.
+    ``connect`` uses this to interpret the error EADDRNOTAVAIL. If there is a route,
+    that error means that no local port is free.
     """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as trial:

@@ -68,8 +68,9 @@ class GrpcProbe:
         authority = target.host.strip("[]") if certificate is None else name
         if ":" in authority:
             authority = f"[{authority}]"
-        # Limit gRPC's connect timeout, which its backoff options set. Otherwise a
-        # hanging connection attempt would outlive the probe by 20 s.
+        # Give gRPC's connection attempt the same timeout as the probe. gRPC takes that
+        # timeout from its reconnect backoff options. With their defaults, a hanging
+        # attempt would outlive the probe by 20 s.
         limit_ms = max(1, int(target.timeout_s * 1000))
         options = (
             *_OPTIONS,

@@ -1,9 +1,9 @@
-"""The http probe: GET a path. It passes on the expected status, by default any 2xx.
+"""The http probe: it requests a path, and expects a status, by default any 2xx.
 
-The client supports no proxies, cookies or decompression. A named check chooses its own
-method, headers and body (`http_request.py`). It is judged only by the response status,
-even if the body breaks off. A failed check may store the beginning of the body
-(`bodies.py`).
+The client supports no proxies, cookies or decompression. A *named* check, which is one
+of a registration's list of checks, chooses its own method, headers and body
+(`http_request.py`). Such a check is judged only by the response status, even if the
+body breaks off. A failed check may store the beginning of the body (`bodies.py`).
 
 Connections are kept between checks (`kept_connections.py`) unless that would block the
 server (`trials.py`), and each connection is used a few times. If a kept connection
@@ -16,8 +16,8 @@ sent on a new connection, and only a failure of the new connection counts:
       +--a response after all (a slow target)--> its result <---+
 
 A request that may change something must never be sent twice, so it always gets a new
-connection. If a check's URL named localhost, the request goes to the instance with that
-host name (`aliases.py`).
+connection. If a check's URL named localhost, the request goes to the instance's
+address, but still says localhost in its Host header (`aliases.py`).
 
 Programs trust requests that arrive on loopback. So a check that was registered from
 another machine sends only a GET or HEAD without a body to a loopback address.
@@ -84,7 +84,11 @@ class _NoAnswer(Exception):
 
 
 class HttpProbe:
-    """Probes over HTTP, with the check's alias or its address as the host name."""
+    """Probes an instance over HTTP.
+
+    The Host header has either the instance's address, or another name from the check's
+    URL, such as localhost (the *alias*, see `aliases.py`).
+    """
 
     def __init__(self, tools: Tools) -> None:
         self._tools = tools
@@ -145,8 +149,9 @@ class _Visit:
             if not request.may_be_repeated and request in asked:
                 return failed(f"{status} to the same address")
             if request.host != asked[-1].host:
-                # Resolve the new host before following the redirect. If that host is
-                # denied or unknown, the probe then fails with a cause that does not
+                # Resolve the new host here, before ``_ask_moved`` does. That method
+                # adds the redirect to the cause of a failure. If the host is denied or
+                # unknown, the probe fails here instead, with a cause that does not
                 # mention the redirect.
                 await self._tools.resolver.addresses(request.host)
                 self._tools.resolver.note_redirect(request.host)
@@ -190,9 +195,9 @@ class _Visit:
         try:
             return await self._ask_new(request, peer, may_keep, proven)
         except _NoAnswer:
-            # A new connection closed without a response. Retry once, unless the check
-            # has its own TLS settings. Earlier versions did not retry those checks
-            # either.
+            # Even the new connection closed without a response. Retry once if the
+            # request is safe to repeat. A check with its own TLS settings is not
+            # retried, which keeps the behavior of earlier versions of the registry.
             if not self._may_repeat or _has_own_tls(self._target):
                 raise
         return await self._ask_new(request, peer, may_keep)
@@ -202,9 +207,9 @@ class _Visit:
     ) -> _Outcome:
         """Send on a kept connection, and also on a new one if no response arrives.
 
-        The second request starts after half of the remaining time. The request on the
-        kept connection continues meanwhile. Otherwise a target that is slow, but within
-        its timeout, would have to start again and would fail.
+        The second request starts after half of the remaining time. The first request is
+        not aborted then, because the target may just be slow. A target that needs most
+        of its timeout could not answer the second request in time, and would fail.
         """
         second: asyncio.Task[_Outcome] | None = None
 
@@ -298,8 +303,8 @@ class _Visit:
     ) -> Connection:
         """Connect to one of the addresses, trying IPv4 and IPv6 alternately.
 
-        If connecting or the TLS handshake fails, retry without the first address of
-        each family.
+        If connecting or the TLS handshake fails, drop the first IPv4 address and the
+        first IPv6 address from the list, and try again with the rest.
         """
         preferred = [a for a in addresses if (":" in a) == (":" in addresses[0])]
         pairs = list(

@@ -78,8 +78,10 @@ class Answer:
             self.is_complete = not data and not self._has_framing()
             return
         if self.status is None:
-            # The pattern needs a newline before the header. Prepend one temporarily,
-            # because some servers send each header line separately.
+            # Rename an empty Transfer-Encoding header, which the parser would refuse.
+            # ``_EMPTY_CODING`` finds it only after a newline. Some servers send each
+            # header line separately, so ``data`` may begin with the header. Therefore
+            # put a newline in front, and remove it afterwards.
             data = _EMPTY_CODING.sub(b"\nIgnored-Empty-One", b"\n" + data)[1:]
         try:
             self._parser.feed_data(data)
@@ -135,7 +137,10 @@ class Answer:
         self.is_complete |= self.status is not None and not self.is_broken
 
     def _has_framing(self) -> bool:
-        """False if only the closing of the connection marks the end of the body."""
+        """True if the body is chunked, or has a Content-Length.
+
+        Otherwise the body ends only when the connection closes.
+        """
         codings = [v for k, v in self._head if k.lower() == b"transfer-encoding"]
         last = b",".join(codings).rpartition(b",")[2].strip().lower()
         return last == b"chunked" or bool(self.header(b"content-length"))

@@ -1,6 +1,7 @@
 """What an HTTP check sends, and what it sends next after a redirect. No I/O.
 
-A plain check follows a few redirects on its own host and port. A named check can be
+A *plain* check is a registration's single check. It follows a few redirects on its own
+host and port. A *named* check is one of a registration's list of checks. It can be
 aimed at any host anyway, and the programs that register such checks expect redirects to
 be followed as in a browser. So a named check also follows redirects to other hosts and
 ports, but does not send its headers or body there, because they may hold secrets.

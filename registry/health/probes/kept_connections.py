@@ -86,8 +86,9 @@ class KeptConnections:
     def is_used_up(self, connection: Connection) -> bool:
         """True if a connection has no uses left, and should be replaced.
 
-        Since the connection is still open, the same server still has the port. So the
-        new connection needs no new trial (see `trials`).
+        Before a new connection is kept, we normally test whether its server can serve
+        other clients meanwhile (see `trials`). The replacement needs no such test: the
+        old connection is still open, so the same server still has the port.
         """
         return not self._places[connection].left_uses
 

@@ -75,9 +75,10 @@ class TableProber:
         nameservers: Sequence[str] = (),
         keep_body_from: Sequence[str] = (),
     ) -> None:
-        """``max_open`` limits the sum of running probes and kept connections.
+        """Set up the prober.
 
-        To stay within that limit, a new probe closes kept connections.
+        Running probes and kept connections share one limit, ``max_open``. If a new
+        probe would exceed it, kept connections are closed to make room.
         """
         self._max_kept, self._spare_files = max_kept, max_open
         self._rules = rules

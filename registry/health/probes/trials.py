@@ -38,7 +38,8 @@ BUSY_S = TRIAL_S / 5
 MAX_SPOILT = 3
 
 Port = tuple[str, int]
-# Sends the second request of a trial. Returns True if it got the same status.
+# A function that repeats a check's request on a second connection. It returns True if
+# the response has the same HTTP status as the check's first response.
 Ask = Callable[[], Awaitable[bool]]
 
 

@@ -10,13 +10,14 @@ from collections import OrderedDict
 from collections.abc import Callable, Coroutine
 
 PAUSE_S = 0.004
-# If the pause between two bursts stretches to this long, the event loop is busy, and
-# the next burst is a single probe.
+# Probes are started in bursts, with a pause of PAUSE_S in between. If the next burst
+# begins more than BUSY_S after the last one, the event loop is busy, and that burst
+# starts just one probe.
 BUSY_S = 0.02
-# The number of probes per burst is reduced until the event loop uses less CPU time than
-# this between two bursts. This matters for the test of whether a connection may be kept
-# (`trials.py`). With larger bursts, that test would never finish in time, and an
-# overloaded worker could never keep its connections.
+# If the event loop uses more CPU time than this between two bursts, the bursts are made
+# smaller. Before a connection is kept for reuse, the server must answer a test request
+# within a short time (see `trials.py`). With larger bursts, an overloaded worker would
+# never finish that test in time, and so could never keep its connections.
 COSTLY_S = 0.008
 
 Probing = Callable[[], Coroutine[None, None, None]]

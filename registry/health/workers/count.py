@@ -1,15 +1,18 @@
 """Decides how many worker processes the leader uses for its probes.
 
-1. Probes stay on the replica's own event loop while they need less than
-   ``START_CORES``.
-2. Above that, there is one worker per ``CORES_EACH`` of load. One core is left for the
-   replica's event loop.
-3. The number of workers rises only after the load has been high for ``RISE_S``, so a
-   short burst starts no worker. It rises from zero at once if the load is above
-   ``URGENT_CORES``, as on a new leader. It falls only if, throughout the last
-   ``FALL_S``, fewer workers could have handled even ``HEADROOM`` times the load.
-4. A fixed number in the settings replaces rules 1 and 2, as long as there are any
-   probes.
+The *load* is the number of CPU cores that the probes need.
+
+1. While the load is below ``START_CORES``, there are no workers. The replica probes on
+   its own event loop.
+2. Above that, there is one worker for every ``CORES_EACH`` cores of load. One core of
+   the machine is left for the replica's event loop.
+3. Workers are added only after the load has been high for ``RISE_S``, so a short burst
+   starts none. The exception is a load above ``URGENT_CORES`` while there are no
+   workers, as on a new leader: they then start at once. Workers are removed only if,
+   throughout the last ``FALL_S``, fewer workers could have handled even ``HEADROOM``
+   times the load.
+4. If the settings give a fixed number of workers, it replaces rules 1 and 2, as long as
+   there are any probes.
 5. Memory overrides all other rules. A worker starts only if the spare memory is twice a
    worker's size. If no memory is spare, workers end at once, and none starts for
    ``FALL_S``.

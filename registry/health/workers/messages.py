@@ -23,8 +23,8 @@ class Instructions(msgspec.Struct, gc=False):
     ends_all: bool = False
     orders: list[StandingOrder] = []
     recalled: list[int] = []
-    # This worker's share of ``Workers.room``. While the worker runs this many probes,
-    # it starts no probe for a standing order.
+    # The worker starts a probe for a standing order only while it runs fewer probes
+    # than this. ``Workers.room`` is the same limit for all workers together.
     room: int = 0
 
 
@@ -33,8 +33,8 @@ class Progress(msgspec.Struct, gc=False):
 
     passes: list[Pass] = []
     returned: list[Returned] = []
-    # The sum of ``ProbeTarget.work`` over the probes that the worker has begun by
-    # itself.
+    # The estimated cost of the probes that the worker has started by itself: the sum of
+    # their ``ProbeTarget.work``.
     work: int = 0
     # How many probes of repeated checks are in flight, and whether the worker could
     # start another.

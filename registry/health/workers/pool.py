@@ -44,10 +44,11 @@ WARN_EACH_S = 3_600.0
 # themselves and on probes in flight.
 SPARE_FOR_ORDERS_BYTES = 128 * 2**20
 
-# The leader's own probes cannot be timed, because their steps are interleaved with all
-# the leader's other work. So the load is estimated as `ProbeTarget.work` times the CPU
-# time per unit of work. That CPU time is assumed to be FIRST_COST_S until the workers
-# have measured MEASURED_WORK units.
+# The pool needs to know how much CPU the probes take. It cannot time the probes that
+# the leader runs itself, because their steps are interleaved with all the leader's
+# other work. So it estimates: each probe has a cost in units of work
+# (`ProbeTarget.work`), and the workers measure the CPU time per unit. Until they have
+# run MEASURED_WORK units, a unit is assumed to take FIRST_COST_S.
 FIRST_COST_S, MEASURED_WORK = 0.000_25, 1_000
 # The load is averaged over this many intervals of TICK_S.
 LOAD_TICKS = 4
@@ -197,8 +198,9 @@ class WorkerPool:
         work, cpu_s = self._measured_from
         if self._ready and self._work - work >= MEASURED_WORK:
             cost_s = (self._cpu_s - cpu_s) / (self._work - work)
-            # Use a moving average, since a worker may run a probe some time after we
-            # counted that probe's work.
+            # We count a probe's work when we hand the probe out, but the worker may
+            # spend the CPU time some time later. One measurement can therefore be off,
+            # so use a moving average.
             self._cost_s += (cost_s - self._cost_s) / 4
             self._measured_from = self._work, self._cpu_s
 
@@ -224,7 +226,8 @@ class WorkerPool:
         since_s = time.monotonic() - self._failed_s
         if since_s >= FORGET_AFTER_S:
             self._pause_s = FIRST_PAUSE_S
-        elif since_s >= self._pause_s:  # Workers that fail together count once.
+        # If several workers fail within one pause, double the pause only once.
+        elif since_s >= self._pause_s:
             self._pause_s = min(MAX_PAUSE_S, 2 * self._pause_s)
         self._failed_s += since_s
         self._failures += 1

@@ -32,11 +32,12 @@ from registry.ports import ProbeResult, ProbeTarget
 # leader does not blame its workers.
 TICK_S = 0.25
 SILENT_TICKS, STARTING_TICKS = 8, 120
-# SLICE results are processed per iteration of the event loop, or HURRIED_SLICE once the
-# results are HURRY_AFTER_S late.
+# The leader processes a worker's results in slices, one slice per iteration of the
+# event loop. A slice has SLICE results. It grows to HURRIED_SLICE results once the
+# worker's report is more than HURRY_AFTER_S old.
 SLICE, HURRIED_SLICE, HURRY_AFTER_S = 16, 256, 0.02
-# Processing this many passed probes of repeated checks costs the leader the same as
-# processing one ordinary result.
+# When a worker repeats a check by itself, a pass is cheap for the leader to process.
+# This many such passes cost the same as one ordinary result.
 PASSES_PER_RESULT = 4
 REAP_EACH_S = 0.01
 # The workers' nice increment. If CPU is short, a worker gets a third as much CPU as its
@@ -68,13 +69,20 @@ class Pool(Protocol):
     room: int
 
     def share_out(self) -> None:
-        """Note that ``is_ready`` of a worker may have changed."""
+        """Update the set of ready workers, and divide the work among them.
+
+        A worker calls this when its ``is_ready`` may have changed.
+        """
 
     def recover(self, number: int, target: ProbeTarget, answer: Answer) -> None:
         """Take over a probe that a worker has lost."""
 
     def count_use(self, cpu_s: float, work: int) -> None:
-        """Count a worker's CPU time, and the work of probes that it began itself."""
+        """Add a worker's report to the pool's measurement of the load.
+
+        ``cpu_s`` is the CPU time that the worker has used. ``work`` is the estimated
+        cost (``ProbeTarget.work``) of the probes that the worker started by itself.
+        """
 
 
 class WorkerProcess:
@@ -99,8 +107,8 @@ class WorkerProcess:
         self.is_ready = self.is_leaving = False
         self.kept_share, self.max_kept_tls = 1.0, MAX_KEPT
         self.lag_s, self.repeating, self.has_room = 0.0, 0, False
-        # Hosts whose resolved addresses the next message to the worker must include, in
-        # addition to the hosts of that message's probes.
+        # Each message to the worker carries the cached DNS answers for the hosts of its
+        # probes. The next message must also carry the answers for these hosts.
         self.unsent_hosts: list[str] = []
 
     def probe(self, number: int, target: ProbeTarget) -> Answer:
@@ -125,7 +133,7 @@ class WorkerProcess:
         self._send_soon()
 
     def retire(self) -> None:
-        """Take no more probes, and end after those in flight."""
+        """Give the worker no more probes, and let it end after its current ones."""
         if self.is_ready:
             # Close this worker's idle connections. Some servers serve one connection at
             # a time, so an idle connection would block the worker that takes over.
@@ -292,14 +300,16 @@ def _spawn(
 ) -> subprocess.Popen[bytes]:
     """Start a worker process.
 
-    This uses Popen, which calls vfork on Linux. uvloop would fork, and copy the page
-    tables for the whole catalog.
+    This uses Popen, which calls vfork on Linux. uvloop would use fork, which copies the
+    page tables for all the memory of the catalog.
 
-    The worker starts with all signals blocked. systemd sends TERM to all processes of
-    the service, but checks must continue until the replica has transferred its
-    leadership. The worker also gets its own process group. If the replica dies while
-    the worker is stopped, POSIX sends SIGCONT to that group, so that the worker can
-    exit.
+    The worker starts with all signals blocked, so that it survives a TERM. systemd
+    sends TERM to all processes of the service at once, but the checks must continue
+    until the replica has transferred its leadership.
+
+    The worker also gets its own process group. This helps if the replica dies while the
+    worker is suspended: POSIX then sends SIGCONT to that group, so that the worker
+    wakes up and can exit.
     """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:

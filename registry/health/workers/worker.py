@@ -87,7 +87,9 @@ class Worker:
     async def _answer(self, number: int, target: ProbeTarget) -> None:
         result = await self.probe(target)
         self._results.append((number, result))
-        if len(self._backlog) == 1:  # This was the last probe of its group.
+        # No other probe is queued or running, so report now instead of waiting for more
+        # results.
+        if len(self._backlog) == 1:
             self._must_report.set()
         else:
             self.report_within(GATHER_S)
@@ -135,7 +137,10 @@ class Worker:
             self._beating = None
 
     def _beat(self) -> None:
-        """Watch for stalls only while probes run, since waking up is costly."""
+        """Run the timer that detects stalls of the event loop.
+
+        The timer is set again only while there are probes, since waking up is costly.
+        """
         self._note_time()
         is_needed = len(self._backlog) > 0
         self._beating = self._loop.call_later(BEAT_S, self._beat) if is_needed else None

@@ -30,11 +30,14 @@ ACCOUNT_PATTERN = re.compile(r"[a-z0-9*-]{1,63}/[a-z0-9*.-]{1,253}")
 _ACCOUNT = re.compile(ACCOUNT_PREFIX + r"([a-z0-9-]{1,63}):([a-z0-9.-]{1,253})")
 _ISSUER_NAME = re.compile(r"[A-Za-z0-9._-]{1,63}")
 _HTTPS = re.compile(r"https://[^\s/@?#]+(/\S*)?")
-# Matches only the hosts that a Content-Security-Policy can express.
+# Matches an https URL, and captures its origin. The origin goes into the console's
+# Content-Security-Policy, so the host may have only characters that such a policy can
+# express.
 _ORIGIN = re.compile(r"(https://[A-Za-z0-9.-]+(?::[0-9]+)?)(/\S*)?")
-# These match the service patterns in which the namespace can be told apart from the
-# rest of a service name. In those patterns, one of the characters `._:~` separates the
-# namespace from the rest. No namespace contains these characters.
+# These match the service patterns that keep namespaces apart, such as
+# `{namespace}.{name}` and `{name}.{namespace}` (see ``is_confined``). In such a
+# pattern, one of the characters `._:~` separates the namespace from the rest of the
+# service name. No namespace contains these characters.
 _NAMESPACE_FIRST = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([._:~].*)?")
 _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
 
@@ -214,8 +217,9 @@ class AccountIndex[T]:
 def is_confined(pattern: str) -> bool:
     """True if two namespaces can never get the same service name from a pattern.
 
-    ``{namespace}-{name}`` is not confined: it expands to a-b-c for both a-b/c and
-    a/b-c.
+    For example, ``{namespace}-{name}`` is not confined. It expands to ``a-b-c`` for the
+    account ``c`` in the namespace ``a-b``, and also for the account ``b-c`` in the
+    namespace ``a``.
     """
     return any(form.fullmatch(pattern) for form in (_NAMESPACE_FIRST, _NAMESPACE_LAST))
 

@@ -42,7 +42,12 @@ RETRY_S = 0.2
 
 
 class Admission:
-    """Calls the gate, after catching up if this replica's tokens may be outdated."""
+    """Authenticates requests, catching up with the leader first if needed.
+
+    ``Gate`` knows only the tokens that this replica has applied. If those may be
+    outdated for a request, this class waits for the newer ones, and asks the gate
+    again.
+    """
 
     def __init__(
         self, gate: Gate, context: ReplicaContext, consensus: Consensus
@@ -62,9 +67,11 @@ class Admission:
         is_read: bool,
         deadline_s: Callable[[], float] | None = None,
     ) -> Grant | None:
-        """Return the result of ``admit``. May also raise TokenUnconfirmed.
+        """Authenticate a request with the function ``admit``, and return the grant.
 
-        With ``deadline_s``, keep trying to catch up until that deadline.
+        If this replica's tokens may be outdated, it first catches up with the leader,
+        and then calls ``admit`` again. It raises TokenUnconfirmed if it needs to catch
+        up but cannot. With ``deadline_s``, it keeps trying until that deadline.
         """
         try:
             grant = admit(caller, authorization)
@@ -80,9 +87,11 @@ class Admission:
                     known = None
                 if not self._may_be_new(caller, authorization):
                     return grant
-                # If the client is known, it may have been given the permission a moment
-                # ago, so try to catch up. If catching up fails, assume that the client
-                # lacks the permission, and do not wait for a leader.
+                # The client lacks the permission here, but may have been given it a
+                # moment ago, so we try to catch up with the leader. If we already know
+                # and trust the client's token, catching up is optional: if it fails, we
+                # assume that the client lacks the permission, and do not wait for a
+                # leader.
                 is_needed = known is None or not self._trusts(known, is_read=is_read)
             elif grant is None or self._trusts(grant, is_read=is_read):
                 return grant
@@ -133,10 +142,10 @@ class Admission:
             return False
         if UNMARKED_ANNOUNCED in catalog.tokens.marks:
             return True
-        # Every member applies the mark ``UNMARKED_ANNOUNCED`` before the first token
-        # without the cluster prefix is added. So a missing mark normally means that
-        # there is no such token. But this member may have lost the mark if it has lost
-        # its disk.
+        # This replica has not seen the flag ``UNMARKED_ANNOUNCED``. Every member
+        # applies that flag before the first token without the cluster prefix is added.
+        # So normally the cluster has no such token, and the client's token cannot be a
+        # new one. But a member that has lost its disk may have lost the flag, too.
         view, rules = self._context.view(), catalog.rules
         if view.caught_up or not file.allows_cluster_tokens:
             return False

@@ -20,8 +20,9 @@ AUTHORITIES = ("ca.crt", "ca.pem")
 class Flaws:
     """What a client finds wrong with a certificate. An empty text means no flaw."""
 
-    # A flaw in the dates or the purpose of the certificate. The flaw can also be in an
-    # issuer's certificate that is in the same file.
+    # Why the certificate itself is invalid: it has expired, is not valid yet, or is not
+    # meant for a server. Such a flaw can also be in an issuer's certificate in the same
+    # file.
     itself: str
     # Why the certificate does not match the host name that this replica advertises.
     name: str

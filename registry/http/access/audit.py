@@ -23,7 +23,8 @@ from registry.wire.audit import KINDS, AuditKind
 
 # The most refusals that are logged per second for each error code.
 MAX_REFUSALS = 10
-# The memory budget for each kind of record, and a record's size without its strings.
+# The records of each kind may use MAX_KIND_BYTES of memory. A record counts as
+# RECORD_BYTES plus the size of its strings.
 MAX_KIND_BYTES = 2 * 1024 * 1024
 RECORD_BYTES = 800
 
@@ -47,7 +48,10 @@ class Kept(msgspec.Struct, gc=False):
 
 
 class Audit:
-    """Records the client, its address, the request and the result."""
+    """Writes the audit log, and keeps its newest records in memory.
+
+    A record names the client, its address, the request and the result.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

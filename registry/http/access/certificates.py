@@ -1,9 +1,10 @@
 """TLS certificates of the HTTP port, renewed without a restart.
 
 The listener keeps one TLS context, which delegates each new connection to the most
-recently loaded context. The switch must happen before the handshake, because OpenSSL
-resumes TLS 1.2 sessions from the context that a connection begins with. OpenSSL does
-not verify the certificate of a resumed TLS session again.
+recently loaded context. It must do so before the handshake begins. OpenSSL resumes a
+TLS 1.2 session from the context that the connection begins with, and does not verify
+the session's certificate again. If the switch came later, a client could resume a
+session that only the old context has verified.
 """
 
 import asyncio
@@ -46,7 +47,10 @@ class Pem:
 
 
 class _Listening(ssl.SSLContext):
-    """A listener's context, which delegates new connections to ``newest``."""
+    """The TLS context that the listener keeps for its whole life.
+
+    It hands each new connection to ``newest``, the most recently loaded context.
+    """
 
     newest: ssl.SSLContext
 
@@ -163,7 +167,10 @@ def names_of(connection: ssl.SSLObject | None) -> tuple[str, ...]:
 
 
 def _refuse_passphrase() -> str:
-    """Without this callback OpenSSL would ask for a passphrase on the terminal."""
+    """Refuse an encrypted private key, when OpenSSL asks for its passphrase.
+
+    Without this callback, OpenSSL would ask for the passphrase on the terminal.
+    """
     raise ValueError("is encrypted: use a key without a passphrase")
 
 

@@ -1,12 +1,14 @@
-"""The grants of the tokens that the cluster stores.
+"""Builds the grants for the tokens that the cluster stores in its catalog.
 
-A grant is built on first use, so loading a snapshot with many tokens does not stall the
-replica. If an entry in use changes or expires, the gate re-checks all clients.
+A *grant* says what one client may do. It is built on first use, so loading a snapshot
+with many tokens does not stall the replica. If an entry in use changes or expires, the
+gate re-checks all clients.
 
-Certificates, accounts and imported tokens carry no prefix that shows that the cluster
-stores them. Suppose that a replica was removed from the cluster before the first entry
-without a prefix was added. That replica cannot know that entries without a prefix
-exist, so it refuses them as unknown.
+A secret that was made for the cluster starts with ``CLUSTER_PREFIX``, so a replica can
+tell that it may just not have received the entry yet. Certificates, accounts and
+imported tokens have no such prefix. Instead, all members are told before the first of
+these entries is added. A replica that was removed from the cluster before then was
+never told, so it refuses these clients as unknown.
 """
 
 import asyncio
@@ -34,7 +36,10 @@ CHECK_EVERY_S = 0.2
 
 
 class ClusterTokens(Listener):
-    """Invariant: every grant in ``_grants`` belongs to a stored, unexpired entry."""
+    """Finds and caches the grants of the tokens that the cluster stores.
+
+    Invariant: every grant in ``_grants`` belongs to a stored, unexpired entry.
+    """
 
     def __init__(
         self,
@@ -42,7 +47,11 @@ class ClusterTokens(Listener):
         wall_s: Callable[[], float],
         renew: Callable[[], None],
     ) -> None:
-        """``renew`` is called when a grant that was given out has become invalid."""
+        """Start following the cluster's tokens.
+
+        This object calls ``renew`` when a grant that it has returned becomes invalid,
+        so that the gate can check its clients again.
+        """
         self._catalog = context.catalog
         self._wall_s = wall_s
         self._renew_gate = renew
@@ -78,7 +87,12 @@ class ClusterTokens(Listener):
         return list(filter(None, grants))
 
     def with_accounts(self, file: Tokens) -> Tokens:
-        """Return the file's tokens, plus the cluster's accounts and their issuers."""
+        """Return a copy of ``file`` that also accepts the cluster's accounts.
+
+        An account is a client that logs in with a signed token. In the copy, it gets
+        the grants of the matching entries in both the file and the cluster. The copy
+        also lists the issuers that the cluster's entries refer to.
+        """
 
         def grants(issuers: Iterable[str], account: Account) -> list[Grant]:
             ours = self.grants_of_account(issuers, account)
@@ -124,8 +138,9 @@ class ClusterTokens(Listener):
         if len(self._indexed) > 2 * stored:
             self._index_accounts()
         in_use = [one for one in entries if self._grants.pop(one.identity, None)]
-        # ``_renew`` drops cached responses. That is unnecessary if the change affects
-        # only secrets that no client has used.
+        # ``_renew`` makes the gate check all clients again, which also drops their
+        # cached responses. Skip that if all changed entries are secrets that no client
+        # has used.
         if in_use or not all(one.sha256 for one in entries):
             self._renew()
 

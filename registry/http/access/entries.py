@@ -29,16 +29,16 @@ from registry.support.names.remote_names import (
 MAX_PER_SECOND = 1_000_000
 # Scanners for leaked secrets find tokens by this prefix.
 TOKEN_PREFIX = "srt_"
-# The prefix of tokens made for the key-value store. If a token with this prefix is
-# unknown, a replica must refuse the request, instead of simply treating the client as
-# one without permissions for that store.
+# The prefix of tokens made for the key-value store. Normally that store treats a client
+# with an unknown token like one without permissions. But if the unknown token has this
+# prefix, a replica must refuse the request.
 KEYS_PREFIX = f"{TOKEN_PREFIX}keys_"
-# The prefix of tokens that the cluster stores. If such a token is unknown, the replica
-# may not have applied it yet.
+# The prefix of tokens that the cluster stores. If a replica does not know such a token,
+# the token may be so new that the replica has not applied its log entry yet.
 CLUSTER_PREFIX = f"{TOKEN_PREFIX}cluster_"
 _DIGEST = re.compile(r"[0-9a-f]{64}")
-# A script would write this digest if its token variable were empty. Every request
-# without a token would then match it.
+# The digest of the empty string. A script would put it into an entry if its variable
+# with the token were empty. That entry would then match every request without a token.
 _DIGEST_OF_NOTHING = hashlib.sha256().hexdigest()
 # A service's name, or a prefix of a name followed by a star.
 _PATTERN = re.compile(rf"{NAME_PATTERN}\*?|\*")
@@ -151,8 +151,9 @@ def _account_mistakes(of: TokenEntry, issuers: Container[str]) -> Iterator[str]:
     if of.service_account:
         who = "accounts of namespaces that it does not name"
         advice = f'list the namespaces without {EVERY}, as in ["shop/*", "billing/*"]'
-    # LINK is included because, in a failover, the copies from any datacenter can take
-    # the calls of any service.
+    # An entry that matches so many accounts must not give these permissions. LINK is
+    # one of them because it permits registering another datacenter's instances, and in
+    # a failover, those instances can take the calls of any service.
     for permission in (Permission.ADMIN, Permission.BACKUP, Permission.LINK):
         if getattr(of, permission):
             yield f"gives {permission} to {who}: {advice}"
@@ -183,9 +184,10 @@ def grant_for(
     """Return what a valid entry permits."""
     by_discover = EVERY in of.discover and not (has_backup_entry or of.accounts)
     report = of.discover if of.report is None else of.report
-    # Reports of calls can eject instances. So the default for ``report`` is narrowed if
-    # an entry matches any subject, any group or many namespaces. The default then has
-    # only the patterns that are confined to the account's own namespace.
+    # By default, a client may report calls to every service that it may discover. But
+    # reports can eject instances. So if the entry is open to many clients (any subject,
+    # any group or many namespaces), the default keeps only the patterns that are
+    # confined to the account's own namespace.
     if of.report is None and of.is_for_strangers:
         report = tuple(filter(accounts.is_confined, report))
     services = {

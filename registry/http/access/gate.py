@@ -164,8 +164,8 @@ class Gate:
     ) -> Grant | None:
         if token.startswith(CLUSTER_PREFIX):
             return None
-        # A client may send both: an Authorization header that is meant for a proxy, and
-        # a certificate for the registry.
+        # Look at the certificate even if the client has sent a token. The Authorization
+        # header may be meant for a proxy, and the certificate for the registry.
         found = self._of_certificate(caller, file) if caller.names else None
         tokens = self.with_accounts(file)
         if _may_be_of_account(token, tokens):
@@ -177,9 +177,12 @@ class Gate:
         return found
 
     def _of_certificate(self, caller: ConnectionPeer, file: Tokens) -> Grant | None:
-        """Return the grant of the certificate's first name that matches an entry.
+        """Return the grant for the client's certificate; None if no entry matches.
 
-        An admin entry in the tokens file takes precedence over all other entries.
+        A certificate can have several names. The first name that has an entry in the
+        tokens file or in the cluster decides. The exception is a certificate that the
+        tokens file alone makes an administrator: it gets that grant, whatever the
+        cluster's entries say.
         """
         found = file.of_certificate(caller.names)
         if self.cluster is None or (found is not None and found.is_admin):
@@ -191,7 +194,10 @@ class Gate:
         return None
 
     def with_accounts(self, file: Tokens) -> Tokens:
-        """Return the file's tokens, plus the cluster's accounts and their issuers."""
+        """Return ``file``, extended so that it also accepts the cluster's accounts.
+
+        The result is cached. See ``ClusterTokens.with_accounts``.
+        """
         if self.cluster is None:
             return file
         if self._with_accounts is None or self._with_accounts[0] is not file:
@@ -245,10 +251,11 @@ class Gate:
     ) -> FormerToken | None:
         """Say why a refused token is no longer valid; None if it is not recognized.
 
-        The cluster keeps tombstones of its own tokens. The tokens file keeps none, so
-        after a restart this replica does not know the names of entries that were
-        removed from the file. It still recognizes their tokens, because the Raft log
-        records when each token was last used.
+        The cluster keeps a record of each of its own tokens that was removed. The
+        tokens file keeps no such record. So after a restart, this replica no longer
+        knows the names of the entries that were removed from the file. It still
+        recognizes their tokens, because the Raft log records when each token was last
+        used.
         """
         token, cluster = token_of(authorization or ""), self.cluster
         if cluster is None or self.tokens is None:
@@ -261,8 +268,8 @@ class Gate:
                 found = next(filter(None, ends), None)
                 return found or self.logins.former(token, tokens, now_s)
         identities = _identities(caller, token)
-        # If the token has the cluster prefix, ``admit`` ignores the client's
-        # certificate.
+        # ``admit`` ignores the client's certificate if the token has the cluster
+        # prefix. Do the same here, and keep only the token's identity.
         if token.startswith(CLUSTER_PREFIX):
             del identities[1:]
         for one in identities:
@@ -275,11 +282,11 @@ class Gate:
     def admit_optional(
         self, caller: ConnectionPeer, authorization: str | None, permission: Permission
     ) -> Grant | None:
-        """Like ``admit``, but return ``STRANGER`` if the client lacks a permission.
+        """Like ``admit``, but a client that lacks ``permission`` is not refused.
 
-        ``permission`` is for the key-value store. Some clients expect to have it, and
-        must get an error instead of being treated as a stranger. So this still raises
-        for:
+        ``permission`` is one for the key-value store. A client without it gets the
+        grant ``STRANGER``, which permits nothing. But some clients expect to have the
+        permission, and must be told that they do not. So this still raises for:
 
         - an invalid signed token whose account has the permission;
         - a client that used to have the permission;
@@ -448,7 +455,9 @@ def token_of(authorization: str) -> str:
     if authorization[:7] == "Bearer ":  # A shortcut for nearly all requests.
         return authorization[7:].rstrip().strip(_PADDING)
     scheme, _, value = authorization.strip().partition(" ")
-    value = value.strip(_PADDING)  # Scripts often keep the quotes of an env file.
+    # Strip quotes, too. A script that reads the token from an env file often leaves
+    # them around it.
+    value = value.strip(_PADDING)
     match scheme.lower().rstrip(":"):
         case "bearer" | "token":
             return value

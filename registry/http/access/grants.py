@@ -58,7 +58,10 @@ PER_KEY = (Permission.READ_KEYS, Permission.WRITE_KEYS)
 def needed_for(permission: Permission, service: str) -> tuple[Permission, str]:
     """Return the permission and the name that an entry must list for a service.
 
-    Only a link may write ``shop@west``. All other permissions are checked for ``shop``.
+    Normally these are just the arguments. The exception is a service of another
+    datacenter, such as ``shop@west``. To register its instances, a client needs the
+    permission ``link`` for ``west``. The other permissions on services are checked for
+    the plain name ``shop``.
     """
     if permission not in PER_SERVICE or not is_remote(service):
         return permission, service
@@ -97,7 +100,11 @@ class RateLimit:
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """What one client may do. ``services`` has names, or prefixes ending in ``*``."""
+    """What one client may do.
+
+    ``services`` maps each permission to the names for which the client has it. A name
+    that ends in ``*`` stands for all names with that prefix.
+    """
 
     # The client's name, for the log.
     name: str

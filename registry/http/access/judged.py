@@ -1,8 +1,11 @@
-"""Keeps a request from outliving its token, or the permissions that it began with.
+"""Authorizes a request again after it has waited.
 
-For reads this is automatic: the guard authorizes a read again before it responds, and
-``Watchers`` wakes the clients whose permissions have changed. The handler of any other
-request must call ``judge_again`` after it has waited.
+While a request waits, its token may expire or lose permissions. The request must not
+continue with the permissions that it began with.
+
+Reads are covered automatically: ``Guard`` authorizes a read again before it responds,
+and ``Watchers`` wakes a waiting read if its client's permissions have changed. The
+handler of any other request must call ``judge_again`` after it has waited.
 """
 
 from collections.abc import Callable

@@ -12,9 +12,10 @@ from registry.state.keys.limits import MAX_KEY_BYTES
 from registry.support.names.prefix_patterns import matches_tree
 
 _PLACEHOLDER = re.compile(r"\{(name|namespace)\}")
-# Matches a key pattern if its first placeholder is {namespace}, and the end of the
-# namespace is unambiguous. The end is marked by a character that no namespace can
-# contain.
+# Matches the key patterns that give each namespace keys of its own, such as
+# `apps/{namespace}/*`. The first placeholder must be {namespace}, and it must be clear
+# where the namespace ends. So if the pattern goes on, it must have a separator that no
+# namespace can contain, such as `/`.
 _CONFINED = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([^a-z0-9*{-].*)?", re.DOTALL)
 # These characters have a special meaning in a pattern, so a pattern cannot match them
 # literally.
@@ -63,8 +64,8 @@ def unconfined(
     """Return the patterns that would expose one namespace's keys to another.
 
     A pattern may let all namespaces read common keys, such as ``config/application/*``.
-    But such a pattern must not cover a folder in which the same token entry gives each
-    namespace its own keys.
+    But those keys must not include any namespace's own keys. For example, an entry that
+    has ``apps/{namespace}/*`` must not also let all namespaces read ``apps/*``.
     """
     folders = [p.partition("{")[0] for p in (*read, *write) if _CONFINED.fullmatch(p)]
 

@@ -29,7 +29,11 @@ STOP_WITHIN_S = 1.0
 
 
 class UseReporter:
-    """Takes the used tokens from ``Gate.used``, and writes their use to the log."""
+    """Writes to the Raft log when each token was last used.
+
+    The gate notes in ``Gate.used`` which tokens it has accepted. This class collects
+    them from there.
+    """
 
     def __init__(
         self, context: ReplicaContext, gate: Gate, consensus: Consensus
@@ -65,8 +69,9 @@ class UseReporter:
         is_due = self._pending and context.clock.now_s() >= self._write_at_s
         if not (is_due and context.catalog.rules.tokens):
             return
-        # Also try during shutdown: a leader that has just stepped down may not know its
-        # successor yet.
+        # Normally we write only if there is a leader. During shutdown, try even if none
+        # is known: this replica may have just stepped down as leader, and may not know
+        # its successor yet.
         if context.proposals.has_leader() or context.view().stopping:
             with suppress(RegistryError):  # The next call of ``report`` tries again.
                 # Catch up first, so that an old use does not overwrite a later use that

@@ -62,7 +62,8 @@ def usable_keys(listed: Iterable[dict[str, Any]]) -> list[Key]:
             if (
                 jwk.algorithm_name in ALGORITHMS
                 and jwk.public_key_use in (None, "sig")
-                and "d" not in fields  # Anyone could sign with a published private key.
+                # `d` is the private part of a key. If it is published, anyone can sign.
+                and "d" not in fields
                 and (jwk.key_type != "RSA" or jwk.key.key_size >= MIN_RSA_BITS)
             ):
                 takes_any = jwk.key_type == "RSA" and "alg" not in fields
@@ -81,8 +82,9 @@ class KeySet:
     keys: list[Key] = field(default_factory=list)
     # The ids of unknown signing keys that have appeared in tokens since the last fetch.
     wanted: set[str] = field(default_factory=set)
-    # The value of ``wanted`` when the last fetch began. If the fetch did not find one
-    # of these signing keys, a token signed with that key is refused as invalid.
+    # The ids of the unknown signing keys that the last fetch has looked for: the value
+    # of ``wanted`` when that fetch began. If such a key is still unknown, a token
+    # signed with it is refused as invalid.
     looked_for: set[str] = field(default_factory=set)
 
 
@@ -129,7 +131,8 @@ class _Login(msgspec.Struct):
 class Logins:
     """Verifies signed tokens, and caches their grants.
 
-    After changing ``key_sets``, pass a new ``Tokens`` object to invalidate the grants.
+    The cached grants are dropped when ``admit`` gets a different ``Tokens`` object. So
+    after changing ``key_sets``, pass a new ``Tokens`` object to ``admit``.
     """
 
     def __init__(self) -> None:
@@ -198,8 +201,9 @@ class Logins:
             return True
         try:
             login = _parse(token)
-            # The token has not expired, so ``admit`` has already tried and failed to
-            # verify it.
+            # ``admit`` refuses an expired token without checking its signature. If this
+            # token has not expired, ``admit`` has already tried and failed to verify
+            # it, so do not try again.
             if now_s < login.claims.exp:
                 return False
             self._accepting(token, login, tokens)
@@ -223,8 +227,8 @@ class Logins:
         names, account = self.claimed(token, tokens.issuers)
         if has_expired and tokens.grants_of_account(names, account):
             issuers = [issuer for issuer in tokens.issuers if issuer.name in names]
-            # If the token lacks the claim with the client's name, it was never
-            # admitted.
+            # ``_client_name`` raises if the token lacks the claim with the client's
+            # name. Such a token was never admitted, so it is not a former token.
             with suppress(UnknownToken):
                 name = _client_name(issuers, account, _claims_in(token))
                 return FormerToken(name, "expired")
@@ -240,10 +244,11 @@ class Logins:
     def claimed(
         self, token: str, issuers: Sequence[Issuer]
     ) -> tuple[list[str], Account]:
-        """Return the issuers and the account that a token names, unverified.
+        """Return the issuer names and the account in a token, without verifying it.
 
-        If the token names no known issuer, all issuers are returned, because the tokens
-        file may have a wrong url.
+        If the token's `iss` claim matches none of ``issuers``, the names of all of them
+        are returned. The token may still come from one of them, because the tokens file
+        may have a wrong url for it.
         """
         claims = _claims_in(token)
         if not isinstance(subject := claims.get("sub"), str):
@@ -254,7 +259,11 @@ class Logins:
         return [issuer.name for issuer in named or issuers], account
 
     def _may_be_issuer(self, issuer: Issuer, url: object) -> bool:
-        """True if ``url`` equals the issuer's `iss` claim, or that claim is unknown."""
+        """True if a token whose `iss` claim is ``url`` may come from this issuer.
+
+        That is the case if ``url`` is the issuer's URL, or if we do not know the
+        issuer's URL yet.
+        """
         return (issuer.url or self.keys_of(issuer).url) in ("", url)
 
     def _accepting(self, token: str, login: _Login, tokens: Tokens) -> list[Issuer]:
@@ -387,8 +396,9 @@ def _parse(token: str) -> _Login:
 def _verify(token: str, login: _Login, issuer: Issuer, key: Key) -> str:
     """Return why a token is refused; empty if it is valid."""
     audience, party = issuer.wanted_audience, login.claims.azp
-    # Check ``azp``, because Keycloak may list our audience in a token that it issued to
-    # another application.
+    # The claim ``azp`` names the application that the token was issued to. Checking the
+    # audience is not enough, because Keycloak may list our audience in a token that it
+    # issued to another application.
     if issuer.client_id and party not in (None, audience):
         return (
             f"the token is for the audience {_shown(party)} (claim azp), not for the"

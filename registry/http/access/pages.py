@@ -90,9 +90,9 @@ def may_be_browser(headers: Mapping[str, str]) -> bool:
 
 
 def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
-    """Return why a browser's read may come from another site's web page.
+    """Return why a browser's read is refused, or "" if it is safe.
 
-    Return "" if that is impossible.
+    A read is refused if a web page of another site may have sent it.
     """
     if request.headers.get("Sec-Fetch-Site", _OWN) not in (_OWN, _NO_PAGE):
         return "another web page asked for this, and only the registry's own may"
@@ -136,8 +136,8 @@ def foreign(request: web.Request) -> str:
     if not origins:  # Privacy settings can suppress the header.
         return ""
     scheme, _, at = origins[0].partition("://")
-    # A proxy may terminate TLS for us, so the default port depends on the scheme in the
-    # web page's origin.
+    # If the Host header has no port, assume the default port of the web page's scheme.
+    # Our own scheme may differ, because a proxy may terminate TLS for us.
     usual = _PORTS.get(scheme)
     there, here = _address(at, usual), _address(request.host, usual)
     if there is None or usual is None or len(origins) > 1:
@@ -158,9 +158,9 @@ def foreign(request: web.Request) -> str:
 
 
 def unsafe_address(request: web.Request) -> str:
-    """Return why a web page may not write to this Host without a token.
+    """Return why a web page without a token may not write, or "" if it may.
 
-    Return "" if the web page may write.
+    It may write only if the request's Host header names localhost.
     """
     here = _address(request.host)
     if here is not None and is_localhost(here.host):

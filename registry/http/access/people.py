@@ -22,7 +22,11 @@ Claims = Mapping[str, Any]
 
 
 def groups_in(claims: Claims, issuers: Iterable[Issuer]) -> tuple[tuple[str, str], ...]:
-    """Return the ``Account.groups`` of a token that these issuers accept."""
+    """Return the groups in a token's claims, as (issuer name, group) pairs.
+
+    ``issuers`` are the issuers that accept the token. Each says which claim holds the
+    groups.
+    """
     return tuple(
         (issuer.name, group)
         for issuer in issuers

@@ -32,16 +32,16 @@ class Rule:
     is_local: bool = False
     # The request is frequent, so the audit log records it only if it is refused.
     is_routine: bool = False
-    # If True, a client that lacks the permission entirely, or has no valid token, is
-    # not refused. The handler gets the grant ``STRANGER``, and must then neither show
-    # nor change any data.
+    # If True, the request is not refused if its client has no valid token, or has this
+    # permission for nothing at all. The handler then gets the grant ``STRANGER``, which
+    # permits nothing, and must neither show nor change any data.
     is_optional: bool = False
     # The responses contain secrets, so a foreign web page may not even read them.
     is_secret: bool = False
 
     @property
     def kind(self) -> AuditKind:
-        """The kind under which the audit log records a change on this path."""
+        """The audit log's category for a change that is made through this path."""
         if not self.is_local:
             return "write"
         return "admin" if self.permission is Permission.ADMIN else "operation"

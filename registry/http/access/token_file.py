@@ -118,8 +118,9 @@ _FIELDS = {
 class Tokens:
     """The parsed tokens file: all known clients and their grants."""
 
-    # The grants by the SHA-256 of their token. A client cannot choose the digest, so
-    # the duration of a lookup reveals nothing about valid tokens.
+    # Maps the SHA-256 digest of each token to its grant. Looking up a digest is safe
+    # against timing attacks: a client cannot choose the digest of what it sends, so the
+    # duration of the lookup reveals nothing about valid tokens.
     by_digest: Mapping[bytes, Grant]
     # The grants by a DNS name or URI in the client's certificate.
     by_certificate: Mapping[str, Grant]
@@ -130,8 +131,8 @@ class Tokens:
     # The issuers in use. An issuer is in use if an entry refers to it, or if people log
     # in at it.
     issuers: tuple[Issuer, ...]
-    # A hash that is equal for files that differ only in formatting. Never show it to a
-    # client.
+    # A hash of all clients and their permissions. Two files that differ only in
+    # formatting have the same hash. Never show it to a client.
     digest: str
     # ``entries`` has the token entries that currently apply. ``declared`` has all the
     # issuers that an entry may refer to.
@@ -160,7 +161,10 @@ class Tokens:
         return [*self.by_digest.values(), *self.by_certificate.values(), *of_accounts]
 
     def of_certificate(self, names: Iterable[str]) -> Grant | None:
-        """Return the grant of the first known name, or None if none is known."""
+        """Return the grant for a client certificate that has these names.
+
+        The first name that has an entry decides. Return None if no name has one.
+        """
         found = (self.by_certificate.get(certificate_name(name)) for name in names)
         return next((grant for grant in found if grant is not None), None)
 
@@ -193,7 +197,9 @@ class _Document:
         starts = [
             found.start() for found in _TABLE_START.finditer(text) if found[1] == kind
         ]
-        if len(starts) == len(listed):  # Inline tables have no line of their own.
+        # The line is known only if each table has its own [[header]]. TOML's inline
+        # tables have none.
+        if len(starts) == len(listed):
             line = f"line {text.count(chr(10), 0, starts[number - 1]) + 1}: "
         unnamed = KUBERNETES if kind == "issuer" else ""
         name = str(listed[number - 1].get("name", unnamed))[:100]
@@ -353,9 +359,10 @@ def convert[Table: (TokenEntry, Issuer)](
             raise ValueError(f"has {meant} twice")
         if meant in ("subject", "group") and isinstance(value, str):
             value = [value]
-        # A key of the key-value store may contain commas and spaces, so a string is
-        # never split into several keys. A value with these characters must be written
-        # as a list.
+        # A permission may be written as one string instead of a list. For services,
+        # that string is split at commas and spaces below. But a key of the key-value
+        # store may contain these characters, so a string of keys is never split. If it
+        # has a comma or a space, it must be written as a list.
         if (
             meant in PER_KEY
             and isinstance(value, str)

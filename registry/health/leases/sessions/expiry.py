@@ -1,9 +1,13 @@
-"""Ends sessions and lock-delays on the leader.
+"""A leader task that ends sessions and their lock-delays.
 
-Their time is measured on the lease clock, so they never end early because of an outage
-(invariant I4 in docs/internals/architecture.md). Unlike a registration, a session is
-never revived, renewed by a check, or held back in a mass expiry. A session also ends
-when an instance or check that it is tied to fails. Ending late is always safe, so a
+A *lock-delay* is the time after a session's end during which its keys cannot be locked
+again. Sessions and lock-delays are timed by the lease clock, which stops during an
+outage of the registry. So an outage never makes them end early (invariant I4 in
+docs/internals/architecture.md).
+
+Unlike a registration, a session is never revived after it has expired, renewed by a
+check, or kept alive because many expire at once. A session can be *tied* to instances
+or checks, and then also ends when one of them fails. Ending late is always safe, so a
 command that fails is simply retried.
 """
 
@@ -64,7 +68,11 @@ def is_intact(catalog: Catalog, tie: Tie) -> bool:
 
 
 class SessionExpiry(Listener, KeysListener):
-    """Ends sessions. ``now_s`` returns the lease time that has certainly passed."""
+    """Ends the sessions that were not renewed, or whose checks have failed.
+
+    ``now_s`` reads the lease clock, which stops during an outage. It must leave out
+    recent time that may still turn out to be part of an outage.
+    """
 
     _NAME = "sessions"
 
@@ -151,7 +159,10 @@ class SessionExpiry(Listener, KeysListener):
             self._reset(is_leading=False)
 
     def _enter(self, session_id: str, not_before_s: float = float("-inf")) -> None:
-        """Schedule the end of a session or lock-delay, and update ``_tied``."""
+        """Schedule the end of a session, or of the lock-delay that follows it.
+
+        Also record in ``_tied`` which instances the session depends on.
+        """
         for key in self._instances.pop(session_id, ()):
             del self._tied[key][session_id]
             if not self._tied[key]:

@@ -1,4 +1,8 @@
-"""Ends locks and their lock-delays on the leader, in the same way as sessions."""
+"""A leader task that ends expired locks, in the same way as sessions.
+
+It also ends their lock-delays: the time after a lock's end during which the lock cannot
+be taken again.
+"""
 
 from registry.health.leases.sessions.expiry import LastRenewals, SessionExpiry
 from registry.state.keys.commands import ExpireSessions

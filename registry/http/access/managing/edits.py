@@ -21,8 +21,8 @@ MAX_ENTRIES, MAX_NAME_BYTES = 200, 120_000
 # The size limit of one entry. During a rotation the entry exists twice, with the old
 # and the new secret, and both must fit into ``MAX_NAME_BYTES``.
 MAX_ENTRY_BYTES = 50_000
-# The size limit of an entry without its permissions. A tombstone keeps that part of the
-# entry.
+# The size limit of an entry without its permissions. That part stays in the catalog
+# after the entry is removed, as a record of the removal (a tombstone).
 MAX_IDENTITY_BYTES = 1_000
 _IDENTIFYING = (
     "name", "sha256", "certificate", "service_account", "subject", "group", "issuer",
@@ -70,10 +70,10 @@ def with_lifetime(token: StoredToken, life_ms: int, now_ms: int) -> StoredToken:
 
 
 def created(present: Entries, new: StoredToken) -> Entries:
-    """Return the entries after creating a token.
+    """Return the entries of a token name after the token ``new`` is created.
 
-    Raises TokenConflict if the name has an entry that differs from ``new``, or has
-    ended.
+    Raises TokenConflict if the name already has an entry that differs from ``new``,
+    that has expired, or whose secret was replaced by a rotation.
     """
     for one in present:
         has_ended = one.replaced_ms or one.has_expired(new.created_ms)
@@ -93,8 +93,8 @@ def changed(
 ) -> StoredToken:
     """Replace the given permissions of a token, and optionally its lifetime.
 
-    If a rotation has replaced the token's secret, the lifetime of that old secret can
-    only be shortened.
+    ``token`` may be an old secret that a rotation has already replaced with a new one.
+    The lifetime of such an old secret can be shortened, but not extended.
     """
     token = replace(token, entry=replace(token.entry, **permissions))
     if life_ms is not None and not token.replaced_ms:
@@ -129,10 +129,12 @@ def rotated(
     life_ms: int | None,
     entry_id: str,
 ) -> Entries:
-    """Give ``new`` the permissions and the lifetime of the secrets that it replaces.
+    """Return a token's entries after a rotation, which replaces its secret.
 
-    Older secrets, which were replaced by earlier rotations, also expire by the end of
-    the overlap.
+    ``new`` has the new secret. It inherits the permissions of the secrets that it
+    replaces, and also their lifetime unless ``life_ms`` is given. The replaced secrets
+    stay valid for at most ``overlap_ms``. That limit also applies to the secrets that
+    earlier rotations have replaced.
     """
     now_ms, sha256 = new.created_ms, new.entry.sha256
     current = [one for one in present if one.entry.sha256 and not one.replaced_ms]

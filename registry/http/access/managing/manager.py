@@ -1,12 +1,16 @@
 """Creates, changes and removes the cluster's tokens.
 
-    are all files ready? -> barrier -> authorize -> compare and set -> confirm
-                                           ^-- on a conflict --/
+A write takes these steps:
 
-The first step checks that every member's tokens file allows cluster tokens. A leaked
-secret is revoked by a removal, or by a rotation without an overlap. So these two
-operations skip the first step, and do not depend on what the members' tokens files
-contain.
+1. Check that every member's tokens file allows cluster tokens.
+2. Catch up with the log (a read barrier).
+3. Check that the client is still an administrator.
+4. Write the new entries by compare-and-set. On a conflict, go back to step 3.
+5. Ask all members to confirm that they have applied the write.
+
+Two operations can revoke a leaked secret: a removal, and a rotation that ends the old
+secret at once. They skip step 1, so that they do not depend on what the members' tokens
+files contain.
 """
 
 import asyncio
@@ -70,9 +74,10 @@ class Author(NamedTuple):
 
 
 class TokenManager:
-    """Manages the cluster's tokens.
+    """Creates, changes and removes the cluster's tokens.
 
-    Every replica needs a manager, because it also answers the other members' queries.
+    Every replica needs a manager, because the manager also answers the other members'
+    questions about this replica's tokens (see ``TokenSurvey``).
     """
 
     def __init__(
@@ -158,7 +163,8 @@ class TokenManager:
     ) -> TokenWritten:
         """Remove entries that have this token name. Raises UnknownTokenName.
 
-        Repeating the call checks again whether all members have applied the removal.
+        The result says which members have not confirmed the removal. The call can be
+        repeated for a token that is already removed, in order to ask the members again.
         """
 
         def edit(present: Entries) -> Entries:
@@ -265,9 +271,12 @@ class TokenManager:
             )
 
     async def _allow_unmarked(self, by: Author) -> None:
-        """Tell all members, once, that tokens without ``CLUSTER_PREFIX`` may exist.
+        """Prepare all members for tokens that do not start with ``CLUSTER_PREFIX``.
 
-        Otherwise a member that is behind would refuse those tokens as unknown.
+        The prefix tells a member that an unknown token may be new, so that it catches
+        up before refusing the client. Certificates, accounts and imported tokens lack
+        the prefix, and a member that is behind would refuse them as unknown. So all
+        members are told, once, that such tokens may exist.
         """
         if UNMARKED_ALLOWED in self._store.marks:
             return
@@ -288,8 +297,9 @@ class TokenManager:
     ) -> int:
         """Replace the entries of a token name. Return how many were removed.
 
-        If the edit conflicts with another write, it is retried. This replica has
-        applied the other write by then, so the retry needs no read barrier.
+        If another write has changed these entries meanwhile, the edit is retried. By
+        the time we learn of the conflict, this replica has applied the other write, so
+        it need not catch up with the leader before the retry.
         """
         for _ in range(MAX_TRIES):
             by.judge()
@@ -351,7 +361,7 @@ class TokenManager:
         return TokenWritten(tokens=rows, removed=removed, **confirmed)
 
     async def _confirm(self, concerned: Concerned | None = None) -> dict[str, Any]:
-        """Ask all members to confirm that they have applied this replica's index.
+        """Ask all members whether they have applied all writes that we have applied.
 
         Returns the fields for ``TokensConfirmed``.
         """

@@ -48,13 +48,17 @@ class Concerned(Struct, frozen=True):
 
 
 class Confirmation(Struct):
-    """One member's reply to a request for confirmation."""
+    """A member's reply to ``TokenSurvey.confirmations``.
+
+    It says whether the member has applied a write, and what its tokens file contains.
+    """
 
     has_applied: bool
     has_file: bool
     allows_cluster_tokens: bool
-    # The names of the tokens in the member's tokens file that admit the same clients as
-    # the entries that the write affects.
+    # A write changes only the cluster's tokens, so the member's tokens file may still
+    # let the affected clients in. These are the names of the tokens in that file that
+    # do so.
     names: list[str]
 
 
@@ -74,7 +78,10 @@ class _Page(Struct):
 
 
 class TokenSurvey:
-    """Queries all members, and answers their queries. Digests are never sent."""
+    """Asks all members about their tokens, and answers when they ask us.
+
+    The SHA-256 digests of the secrets are never sent.
+    """
 
     def __init__(
         self,
@@ -99,7 +106,10 @@ class TokenSurvey:
         return await self._ask(_CONFIRM, (index, concerned), Confirmation)
 
     async def admitting_in_cluster(self, removed: Concerned) -> list[str]:
-        """Name the cluster tokens that still admit the removed entries' accounts."""
+        """Name the cluster tokens that still let in the accounts of a removed token.
+
+        An account can match several entries, so removing one may not lock it out.
+        """
         assert self._gate.cluster is not None
         entries = await self._entries(removed)
         names = await self._covering(entries, self._gate.cluster.grants_of_account)
@@ -108,16 +118,17 @@ class TokenSurvey:
     async def page(self, wanted: TokenPageQuery) -> TokenList:
         """Return one page of the token list, from the cluster and the members' files.
 
-        The cluster and each tokens file supply one sorted page. A source may have more
-        entries after its page. So that none of them is skipped, the merged page ends at
-        the earliest point where such a source's page ends.
+        The page is merged from several sources: the cluster's tokens, and each member's
+        tokens file. Each source supplies one sorted page, and may have more entries
+        after it. The merged page ends where the first of these incomplete sources ends.
+        If it went further, it could skip entries that this source has not sent yet.
         """
         answers = await self._ask(_LIST, wanted, _Page)
         files = {member: page for member, page in answers.items() if page}
         store = self._context.catalog.tokens
         own = await self._page(wanted, list(store.by_identity.values()))
-        # Group the members by the whole encoded row, since their files may give the
-        # same entry different permissions.
+        # Find out which members have each row. Compare whole rows in encoded form,
+        # since two members' files may give the same entry different permissions.
         members: defaultdict[bytes, list[str]] = defaultdict(list)
         for member, page in files.items():
             for encoded in dict.fromkeys(map(encode, page.rows)):
