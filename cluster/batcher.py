@@ -41,10 +41,11 @@ SWEEP_S = 0.05
 # size plus that of the queued commands reaches this limit. The limit is about two
 # registrations or a dozen heartbeats.
 LARGE_BATCH_BYTES = 512
-# The pause after a large batch ends early once the queue reaches this fraction of the
-# former load. The former load is the size of that batch plus the bytes that were queued
-# when the batch finished. Example: a batch of 800 bytes finishes while 200 bytes are
-# queued. The pause then ends as soon as 900 bytes are queued.
+# The pause after a large batch ends early once enough new commands are queued. To find
+# how much is enough, add the size of the finished batch and the bytes that were queued
+# when it finished, and take this fraction of the sum. Example: a batch of 800 bytes
+# finishes while 200 bytes are queued. The pause then ends as soon as 900 bytes are
+# queued.
 ENOUGH_SHARE = 0.9
 # Longest pause after a large batch, as a share of the time that the batch took.
 PAUSE_SHARE = 0.25
@@ -85,9 +86,9 @@ class Waiter(msgspec.Struct):
     size_bytes: int
     future: asyncio.Future[Applied[Any]]
     deadline_s: float
-    # Returns the offsets of the commands that the caller no longer wants. Only
-    # ``Batcher.propose_all`` sets this function. If it is set, ``future`` gets a list
-    # of outcomes instead of one outcome.
+    # A callback through which the caller can take back some of its commands. It returns
+    # their offsets in ``commands``. Only ``Batcher.propose_all`` sets this callback. If
+    # it is set, ``future`` gets a list of outcomes instead of one outcome.
     withdrawn: Withdrawn | None = None
     # The offsets, in ``commands``, of the commands that the caller had withdrawn when
     # the batch was built. They are not proposed.
@@ -129,10 +130,10 @@ class Waiter(msgspec.Struct):
 
 
 class CommandQueue:
-    """Commands and barriers that are in no batch yet.
+    """The queue of waiters whose commands or barriers are in no batch yet.
 
-    Invariant: the queue's length and ``size_bytes`` are the totals of its waiters'
-    ``count`` and ``size_bytes``.
+    Invariants: ``len(queue)`` is the sum of ``count`` over all queued waiters, and
+    ``size_bytes`` is the sum of their ``size_bytes``.
     """
 
     def __init__(self, limits: Limits) -> None:
@@ -326,14 +327,18 @@ class Batcher:
         return self._enqueue(commands, deadline_s, withdrawn)
 
     def barrier(self, deadline_s: float) -> asyncio.Future[Applied[bytes]]:
-        """Queue a barrier: a wait for a new log entry, without any command.
+        """Return a future that is done once a new log entry has been applied.
 
-        The returned future is done once that entry is applied.
+        Such a request is called a barrier. It is queued like a command and goes into a
+        later batch, but it adds no command to that batch.
         """
         return self._enqueue((), deadline_s)
 
     def raise_schema(self, schema: int) -> None:
-        """Have the next batches raise the agreed schema to ``schema``; 0 means stop."""
+        """Make the next batches ask the cluster to raise its schema to ``schema``.
+
+        Pass 0 to stop asking.
+        """
         self._raise_to = schema
         if schema and self._flight is None and not self._closed:
             self._launch_soon()

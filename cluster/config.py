@@ -18,7 +18,7 @@ class Timing:
     append_period_s: float = 0.05
     election_min_s: float = 0.3
     election_max_s: float = 0.6
-    # A leader without answers from a majority for this long steps down.
+    # A leader steps down if no majority has answered it for this long.
     leader_fallback_s: float = 0.5
     # After this long without answers from a majority, a leader no longer reports that
     # its state is up to date.
@@ -56,7 +56,11 @@ class Timing:
 
     @property
     def lagging_s(self) -> float:
-        """The lag at which a replica reports ``lagging`` although it has a leader."""
+        """The lag above which a replica reports the problem code ``lagging``.
+
+        The code means that the replica hears from a leader, but is far behind that
+        leader.
+        """
         return 5 * self.near_s
 
 
@@ -88,10 +92,10 @@ class Limits:
     # total size of those entries. Both limits apply.
     trailing_entries: int = 1_000
     trailing_bytes: int = 16 * MIB
-    # A leader keeps more log for a follower that needs it. The amount is CATCH_UP_RATIO
-    # times the larger of two sizes: the last snapshot's size, and
-    # ``snapshot_log_min_bytes``. It never exceeds this limit. A follower that needs
-    # more gets a snapshot.
+    # The upper limit on the old log that a leader keeps for a slow follower. Below this
+    # limit, the leader keeps up to CATCH_UP_RATIO times the size of the last snapshot.
+    # (A snapshot smaller than ``snapshot_log_min_bytes`` counts as that size.) A
+    # follower that needs even older entries gets a snapshot instead.
     catch_up_max_bytes: int = 256 * MIB
     # With less free disk space than this, writes are refused with DiskLow, and a leader
     # hands over its leadership.
@@ -103,7 +107,10 @@ class Limits:
 
 
 def none_is_large(_command: bytes, _schema: int) -> bool:
-    """Allow no oversized command; the default of ``ClusterConfig.may_be_large``."""
+    """Return False, so that no command may exceed ``Limits.command_bytes``.
+
+    This function is the default of ``ClusterConfig.may_be_large``.
+    """
     return False
 
 

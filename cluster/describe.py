@@ -34,8 +34,9 @@ LEADER_SILENT_S = 1.0
 # A disk write that hangs this long is reported as `disk_hangs`. If the write still
 # hangs after DISK_HANGS_S, the process ends.
 HANG_REPORTED_S = 3.0
-# The most unapplied log entries that `may_apply` searches. If there are more, it
-# assumes that one of them matches.
+# `may_apply` looks for a certain kind of entry among the log entries that are not
+# applied yet. If there are more unapplied entries than this, it skips the search, and
+# assumes that such an entry exists.
 MAX_SEARCHED_ENTRIES = 64
 
 
@@ -182,9 +183,9 @@ def _stands_aside(node: RaftNode) -> bool:
     Two logs conflict if each has acknowledged writes that the other lacks. This replica
     must wait in either of two cases:
 
-    1. Its log conflicts with the logs of a majority. This applies even if it has a
-       leader, since that leader may be the replica itself: its disk may have been
-       restored from a time when it was the only voter.
+    1. Its log conflicts with the logs of a majority. Having a leader does not help
+       here, because the replica may have elected itself. That can happen if its disk
+       was restored from a time when it was the only voter.
     2. Its log conflicts with the log of any peer, and it has no recent contact with a
        leader.
     """
@@ -235,7 +236,11 @@ def _waiting_for(node: RaftNode) -> tuple[str, str]:
 
 
 def _is_alone_in_cluster(node: RaftNode) -> bool:
-    """True if no election was held yet, and no majority has our cluster id."""
+    """True while too few members have joined our newly founded cluster.
+
+    That is the case if no election was held yet, and the members that have our cluster
+    id are not a majority. This replica counts as one of them.
+    """
     peers, cluster_id = node.peers, node.identity.cluster_id
     hellos = [peers[name].hello for name in peers.members]
     others = sum(h is not None and h.cluster_id == cluster_id for h in hellos)
@@ -244,14 +249,14 @@ def _is_alone_in_cluster(node: RaftNode) -> bool:
 
 def _degraded(node: RaftNode) -> tuple[str, ...]:
     codes, identity = set(node.peers.refusals().values()), node.identity
-    # Ignore handshakes that were refused because one side was removed from the cluster.
-    # The removed member may have been added again without the other side knowing it
-    # yet.
+    # A peer may have refused our handshake because it believes that one of us was
+    # removed from the cluster. Do not report that as a problem here. The removed member
+    # may have been added again, and the peer may not know it yet.
     codes -= {REMOVED, "left"}
     codes.discard(OTHER_HISTORY)
-    # Report conflicting logs as our own problem only if this replica must wait for an
-    # operator to resolve the conflict. Otherwise the peer with the conflicting log
-    # reports the problem.
+    # If our log conflicts with a peer's log, add the problem code only if this replica
+    # is the one that must wait for an operator. Otherwise it is up to that peer to
+    # report the conflict.
     if _stands_aside(node):
         codes.add(OTHER_HISTORY)
     if node.rollback.is_behind:

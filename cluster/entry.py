@@ -11,5 +11,6 @@ NO_OP = b"\x01"
 # entry.
 MEMBERS = b"\x04"
 
-# (command, index, term).
+# One entry of the Raft log: (command, index, term). The first byte of the command is
+# one of the kinds above.
 LogEntry = tuple[bytes, int, int]

@@ -1,7 +1,8 @@
-"""Callbacks that end the process if they raise.
+"""Wraps callbacks so that an exception in them ends the process.
 
-The event loop would only log the exception, and the rest of the callback would never
-run: a finished sync would never be counted, or no further snapshot would be made.
+Without this wrapper, the event loop would only log the exception. The process would
+keep running although the rest of the callback never ran. For example, a finished disk
+sync would never be counted, or no further snapshot would be made.
 """
 
 from collections.abc import Callable

@@ -34,8 +34,9 @@ REMEMBERED_INCARNATIONS = 4
 PIECE_BYTES = 512 * 1024
 CHECK_EVERY = 16
 CHECKS_KEPT = 256
-# The outcome of a command whose handler raises an ordinary exception. These bytes are
-# the list [1] in msgpack, and are the same on every replica.
+# The outcome that the ledger records for a command if the state machine raises an
+# ordinary exception while applying it. The outcome is a constant, so it is the same on
+# every replica. It is the msgpack encoding of the list ``[1]``.
 INTERNAL_REFUSAL = b"\x91\x01"
 
 
@@ -99,8 +100,10 @@ def raises_schema(entry: bytes) -> bool:
 class Ledger:
     """Applies batches to the application's state machine, and skips duplicates.
 
-    Each run of a replica's process numbers its own batches; the code calls such a run a
-    session. Invariants: each batch number of a session is applied at most once, and the
+    A replica numbers its batches afresh each time that its process starts. The batches
+    of one such process are called a session.
+
+    Invariants: within a session, each batch number is applied at most once. The
     checksum ``crc`` depends only on the applied part of the log.
     """
 
@@ -171,7 +174,9 @@ class Ledger:
                 self._machine.apply_all(position, commands, outcomes)
             except MemoryError, RecursionError, UnknownCommand:
                 raise
-            except Exception:  # Every replica gets the same exception.
+            # Every replica gets the same exception for this command. So we can refuse
+            # the command and continue, and the replicas' states stay equal.
+            except Exception:
                 self.refusals += 1
                 outcomes.append(INTERNAL_REFUSAL)
         return outcomes

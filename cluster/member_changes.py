@@ -1,9 +1,11 @@
 """Adds and removes members, at the request of a user or of a replica that joins.
 
-Any replica accepts such a request, and the leader decides on it. Member lists are
-numbered, and the leader appends only the list with the next number, so a request can be
-repeated safely. Each attempt reads the committed list, and proposes the change if that
-list does not have it yet.
+Any replica accepts such a request, and the leader decides on it. The replica reads the
+committed member list. If that list does not have the change yet, the replica proposes a
+new list with the change, and then checks again.
+
+It is safe to repeat a request. Each member list has a number (its epoch), and the
+leader appends a list only if its number directly follows that of the current list.
 """
 
 import asyncio

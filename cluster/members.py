@@ -74,7 +74,11 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         return all(one.every_majority_has_one_of(some) for one in (self, *next_ones))
 
     def with_other_voters(self) -> list[Self]:
-        """Return every member list that results from one promotion or voter removal."""
+        """Return the possible next member lists that have a different set of voters.
+
+        In each of them, either one joining member has become a voter, or one voter was
+        removed.
+        """
         promoted = [self.promote(one) for one in self.joining]
         return promoted + [self.remove(one) for one in self.voters]
 

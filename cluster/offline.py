@@ -7,10 +7,12 @@
 2. The replica that starts on this directory is the first member. The peers in its
    settings start with empty disks, and get the cluster id and the snapshot from this
    first member.
-3. No peer can become leader before it has the snapshot, since the cluster id says at
-   which index the cluster's log begins (see `identity`).
-4. ``begin`` may be interrupted at any point: the snapshot is durable and was read back
-   before the old log is removed, and a replica refuses to start while both exist.
+3. No peer can become leader before it has the snapshot. The cluster id contains the
+   cluster's first log index (see `identity`), and a peer whose log ends before that
+   index does not campaign.
+4. It is safe to interrupt ``begin`` at any point. It writes the snapshot durably and
+   reads it back before it removes the old log. While the new snapshot and the old log
+   both exist, a replica refuses to start.
 """
 
 from collections.abc import Iterator
@@ -40,10 +42,10 @@ from cluster.storage.wal import Wal
 # at this many indexes per millisecond. No real log grows so fast, so the start index is
 # higher than every index used before.
 INDEXES_PER_MS = 10
-# The clock may be so far behind that the index derived from it is not higher than the
-# restored state's index. The log then skips ahead by this many indexes instead. We
-# assume that the former cluster has appended fewer entries than this since the state
-# was saved.
+# A restored cluster must start at a higher index than the restored state has. If the
+# wall clock is so far behind that it yields no such index, the log skips ahead by this
+# many indexes instead. We assume that the former cluster has appended fewer entries
+# than this since the state was saved.
 LEAP = 1_000_000_000
 # The first index of a restored log is always above this, even if the machine's clock is
 # wrong and shows the year 1970.
@@ -153,10 +155,11 @@ def restoring(files: Files) -> Iterator[None]:
 
 
 def begin(files: Files, ledger: Ledger, *, bits: int) -> SnapshotMeta:
-    """Set up ``files`` for a new cluster that begins with the ledger's state.
+    """Prepare a data directory for a new cluster that starts with the ledger's state.
 
-    The caller must first move the ledger (``begin_anew``) and its state machine to the
-    new first index. ``bits`` is a random 64-bit number.
+    Before the call, set both the ledger and its state machine to the new cluster's
+    first log index (see ``Ledger.begin_anew``). ``bits`` is a random 64-bit number for
+    the new cluster id.
     """
     cluster_id = new_cluster_id(bits, first_index=ledger.index)
     # The member list stays empty here; the replica's first start fills it in.

@@ -57,9 +57,10 @@ class Appends:
         sent = False
         if next_index <= journal.first_index:
             self._offer_snapshot(peer)
-            # Until the peer has the snapshot, it gets only empty appends, which refer
-            # to the end of our log. The peer's ack to such an append says which entry
-            # the peer needs next, and we then set its next index back to that entry.
+            # We have dropped the entries that the peer needs. Until it has the
+            # snapshot, send it only empty appends, as if its log were as long as ours.
+            # The peer's ack to such an append says which entry it really needs next. We
+            # then move its next index back to that entry.
             next_index = journal.last_index + 1
         elif not self._is_receiving(peer):
             while next_index <= journal.handed_index and self._has_room(peer):
@@ -116,10 +117,11 @@ class Appends:
             self._unanswered_bytes[peer] -= queue.popleft()[1]
 
     def forget(self, peer: str) -> None:
-        """Stop counting the unanswered appends to ``peer``.
+        """Stop counting the unacknowledged appends to ``peer`` against WINDOW_BYTES.
 
-        Call this when the connection or the peer's next index has changed, because no
-        answer will come then.
+        Call this when the connection to the peer has changed, or when we restart
+        sending from another index. In both cases, the earlier appends will not be
+        acknowledged.
         """
         self._unanswered.pop(peer, None)
         self._unanswered_bytes.pop(peer, None)

@@ -35,7 +35,10 @@ class ChangeRules:
         all_know: Callable[[], bool],
         leave: Callable[[], None],
     ) -> None:
-        """A follower counts as connected if it has answered within ``silent_s``.
+        """Set up the rules for the replica ``node_id``.
+
+        Rule 3 at the top of this file needs a majority that is answering. A follower
+        counts as answering if its last answer is at most ``silent_s`` old.
 
         ``leave()`` starts a leadership transfer. It is called if a change would remove
         this leader.

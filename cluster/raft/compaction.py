@@ -26,20 +26,22 @@ from cluster.raft.recovery import Recovery, restore_in_slices
 from cluster.storage.exhaustion import lacking
 from cluster.storage.snapshot_file import SnapshotMeta
 
-# A snapshot is due when the log written since the last snapshot reaches this multiple
-# of that snapshot's size. (Redis has the same rule for its append-only file.) So the
-# log in memory, and the time to replay it, stay in proportion to the state. With a
-# ratio of 1, snapshots write no more bytes to disk than the log does, unless the state
-# exceeds ``snapshot_log_max_bytes``. With that ratio, snapshots also take only a tenth
+# The next snapshot is due when the log has grown by this multiple of the last
+# snapshot's size. (Redis has the same rule for its append-only file.) So the log in
+# memory, and the time to replay it, stay in proportion to the size of the state.
+#
+# A ratio of 1 keeps snapshots cheap. They write no more bytes to disk than the log
+# does, unless the state exceeds ``snapshot_log_max_bytes``. And they take only a tenth
 # of the CPU time that the log takes, since encoding a snapshot is cheaper than applying
 # entries.
 SNAPSHOT_RATIO = 1
-# For slow followers, a leader keeps up to this many intervals of old log. An interval
-# is the amount of log written between two snapshots. A follower that gets a snapshot
-# also needs all later entries. The snapshot may be one interval old when its transfer
-# begins. If the network is faster than the writes, the transfer takes at most one more
-# interval. The other two intervals are a margin for installing the snapshot, and for
-# pauses.
+# How much old log a leader keeps for slow followers, at most. The unit is an interval:
+# the amount of log that is written between two snapshots.
+#
+# A follower that receives a snapshot also needs all entries after that snapshot. These
+# may be one interval when the transfer begins. If the network is faster than the
+# writes, at most one more interval is written during the transfer. The remaining two
+# intervals are a margin for installing the snapshot, and for pauses.
 CATCH_UP_RATIO = 4
 # Pause after a failed snapshot.
 RETRY_S = 10.0
@@ -47,26 +49,33 @@ READ_AGAIN_S = 1.0
 
 
 def log_kept_bytes(newest: SnapshotMeta | None, limits: Limits) -> int:
-    """Return how many bytes of log after ``newest`` trigger the next snapshot."""
+    """Return by how many bytes the log may grow before the next snapshot is due.
+
+    The growth counts from ``newest``, the latest snapshot.
+    """
     state_bytes = 0 if newest is None else newest.size_bytes
     due_bytes = max(limits.snapshot_log_min_bytes, SNAPSHOT_RATIO * state_bytes)
     return min(limits.snapshot_log_max_bytes, due_bytes)
 
 
 def catch_up_bytes(newest: SnapshotMeta, limits: Limits) -> int:
-    """Return how many bytes of log a leader keeps for slow followers.
+    """Return how many bytes of old log a leader may keep for slow followers.
 
-    The limit applies only to the entries that precede the newest snapshot.
+    Old log means the entries before the newest snapshot. The entries after that
+    snapshot do not count against this limit.
     """
     interval_bytes = max(limits.snapshot_log_min_bytes, newest.size_bytes)
     return min(limits.catch_up_max_bytes, CATCH_UP_RATIO * interval_bytes)
 
 
 class Compaction:
-    """Makes and installs snapshots. ``newest`` is the snapshot that peers get.
+    """Makes snapshots, shortens the log after them, and installs received snapshots.
 
-    ``needed()`` returns pairs of (index, follower): the follower will continue with the
-    entries after that index.
+    ``newest`` is the latest snapshot. It is the one that we send to followers.
+
+    The callback ``needed()`` says which log entries the followers still need. It
+    returns pairs of (index, follower), where the follower needs the entries after that
+    index.
     """
 
     def __init__(
@@ -103,10 +112,10 @@ class Compaction:
         # How many bytes had been written to the log when the newest snapshot was made.
         self._log_bytes = 0
         self._needed = needed
-        # Pairs of (a snapshot's index, bytes of log written until then). There is a
-        # pair for each snapshot whose index is within the log that we still keep. With
-        # these pairs we can estimate the size of the log without reading up to a
-        # million entries.
+        # For the snapshots of the log that we still keep: the snapshot's index, and how
+        # many bytes had been written to the log by then. The difference between two
+        # byte counts estimates the size of the log between those snapshots. Measuring
+        # that size would mean reading up to a million entries.
         self._marks = [(0, 0)]
         # True while extra log is kept for a follower that is catching up.
         self._is_keeping = False
@@ -217,11 +226,11 @@ class Compaction:
         return oldest
 
     def _kept_from(self, newest: SnapshotMeta, usual: int) -> int:
-        """Return the index from which to keep the log for the sake of slow followers.
+        """Return the index of the oldest log entry to keep for slow followers.
 
-        ``usual`` is the index from which the log is kept anyway. The result is lower
-        only if a follower needs older entries. That need is ignored if it exceeds
-        ``catch_up_bytes`` of old log, or if our disk is nearly full.
+        Normally the result is ``usual``. It is lower if a follower still needs older
+        entries. We do not keep those entries for the follower if they take more than
+        ``catch_up_bytes``, or if our disk is nearly full.
         """
         max_bytes = 0 if self._room.is_low else catch_up_bytes(newest, self._limits)
         for index, peer in sorted(self._needed()):
@@ -243,11 +252,14 @@ class Compaction:
     # -- installing
 
     def is_known(self, index: int, term: int) -> bool:
-        """True if our state or log contains the offered snapshot's last entry.
+        """True if we do not need the snapshot that the leader offers.
 
-        If that entry is in our log, this also advances our commit index to it. That is
-        safe, since a snapshot covers only committed entries. Without this step, the
-        leader would offer the snapshot for ever.
+        ``index`` and ``term`` identify the snapshot's last entry. We do not need the
+        snapshot if we have applied that entry already, or have it in our log.
+
+        In the second case, this method also advances our commit index to that entry.
+        Otherwise the leader would keep offering the snapshot. Advancing is safe, since
+        a snapshot covers only committed entries.
         """
         core = self._core
         if core.applied_index >= index:

@@ -81,7 +81,8 @@ class RaftCore(LibraryCore):
         # contain proposals.
         self.has_proposals = False
         # True once this process has applied one of its own proposals shortly after
-        # proposing it. That proves that our state was up to date (see `nearness`).
+        # making it. We had then also applied all writes from before that proposal,
+        # which proves that our state was up to date (see `nearness`).
         self.has_applied_own = False
         self._quiet_until_s = 0.0
         # What we last sent to the followers: the commit index, and the index of the
@@ -93,7 +94,8 @@ class RaftCore(LibraryCore):
         # just after `Election` has checked it. The library would then start an election
         # without a pre-vote.
         self.may_campaign = True
-        # False while a snapshot replaces the state.
+        # Whether committed entries may be applied now. False while a received snapshot
+        # is being installed.
         self.applying = True
         # Index and term of the last applied entry.
         applied_index, self.applied_term = applied
@@ -140,7 +142,10 @@ class RaftCore(LibraryCore):
     def propose(
         self, payload: bytes, answer: LibraryCallback, kind: bytes = REGULAR
     ) -> None:
-        """Propose an entry. ``answer`` is called once, or never."""
+        """Propose a new log entry, and report the result to the callback ``answer``.
+
+        ``answer`` is called at most once. It may never be called.
+        """
         self.queue_proposal(payload, answer, kind[0])
         self._want_tick()
 
@@ -171,7 +176,11 @@ class RaftCore(LibraryCore):
         self._quiet_until_s = library.now_s() + for_s
 
     def forget(self, answer: LibraryCallback) -> None:
-        """Remove the callback from the library's tables, which it never cleans up."""
+        """Unregister the callback of a proposal that we no longer wait for.
+
+        Otherwise the callback could stay in ``forwarded`` or ``uncommitted`` for ever,
+        because the library never cleans up these tables.
+        """
         for key in [k for k, waiting in self.forwarded.items() if waiting is answer]:
             del self.forwarded[key]
         entries = self.uncommitted
@@ -192,10 +201,11 @@ class RaftCore(LibraryCore):
     def committed_index(self) -> int:
         """The last index that this replica and its followers may apply.
 
-        On a leader, this is at most the last index on its own disk. The library's
-        ``commit_index`` can be higher, because the library treats an entry as stored on
-        the leader before the leader has synced it. That matters if the leader is the
-        only voter, or was the only voter until a moment ago.
+        This is the library's ``commit_index``, except that a leader caps it at the last
+        index on its own disk. The cap is needed because the library counts an entry as
+        stored on the leader before the leader has synced it. A leader that is the only
+        voter, or was until a moment ago, could otherwise apply an entry that is not on
+        its disk yet.
         """
         commit = self.commit_index
         return min(commit, self._journal.durable_index) if self.is_leader else commit
@@ -226,7 +236,11 @@ class RaftCore(LibraryCore):
                 self._send_to(node, alive=True)
 
     def continue_sending(self, peer: str) -> None:
-        """Send ``peer`` more entries, now that its ack has made room in the window."""
+        """Send ``peer`` more entries, now that it has acknowledged earlier ones.
+
+        `appends` limits the unacknowledged bytes per peer, so an ack makes room for
+        more.
+        """
         node = self._nodes[peer]
         if self.next_index[node] <= self._journal.handed_index:
             self._send_to(node, alive=False)
@@ -300,12 +314,13 @@ class RaftCore(LibraryCore):
         return silent_s if self.quorum.voters and silent_s > self._doubt_s else 0.0
 
     def show_doubt(self) -> None:
-        """While no majority answers, make sure that our log has an uncommitted entry.
+        """Let the followers see that no majority answers this leader.
 
-        The followers may still receive this leader's heartbeats, so they would not
-        notice that writes are stalled. When they see an entry that stays uncommitted,
-        they stop the clocks by which leases expire. This works whichever release the
-        followers run.
+        The followers may still receive our heartbeats, so they would not notice that
+        writes are stalled. So we append a no-op entry, unless the log has an
+        uncommitted entry already. When the followers see an entry that stays
+        uncommitted, they stop the clocks by which leases expire. This works whichever
+        release the followers run.
         """
         if self.last_index == self.committed_index:
             self._journal.add(NO_OP, self.last_index + 1, self.term)
@@ -333,11 +348,11 @@ class RaftCore(LibraryCore):
         self._on_state_changed(old, new)
 
     def _forget_unsynced_commits(self) -> None:
-        """Lower the commit index so that it covers no entry missing from our disk.
+        """After losing the leadership, lower the commit index to what is on our disk.
 
-        A leader that is the only voter commits entries that it has only in memory (see
-        ``committed_index``). Once there are other voters, that leader can lose the
-        leadership before those entries are on its disk.
+        If a leader is the only voter, the library commits entries that are only in
+        memory so far (see ``committed_index``). If another voter is then added, the
+        leader can lose the leadership before those entries are on its disk.
         """
         synced = min(self.commit_index, self._journal.durable_index)
         self.commit_index = max(synced, self.applied_index)

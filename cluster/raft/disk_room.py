@@ -77,9 +77,10 @@ class DiskRoom:
         self._log_lacks = log_lacks
         self._is_reserve_refused = False
         self._ask_at_s = 0.0
-        # The problem codes that the last ``check`` found: `disk_low`, and maybe
-        # `inodes_low` or `quota_low`. Empty if there is enough room. If a log write has
-        # failed, the property ``codes`` also returns the code of that failure.
+        # The problem codes that the last ``check`` found; empty if there was enough
+        # room. Otherwise this has `disk_low`, perhaps followed by `inodes_low` or
+        # `quota_low`. A failed log write is not recorded here: the property ``codes``
+        # adds its code.
         self._scarce: tuple[str, ...] = ()
         self._reported: tuple[str, ...] = ()
         self._is_unknown = False
@@ -92,7 +93,11 @@ class DiskRoom:
 
     @property
     def codes(self) -> tuple[str, ...]:
-        """Return `disk_low` and the codes of its causes; empty if there is room."""
+        """The problem codes that say why the disk cannot take writes; empty if it can.
+
+        The first code is `disk_low`. Any further codes name more specific causes, such
+        as `inodes_low`.
+        """
         lacks = self._log_lacks()
         return (*(self._scarce or (DISK_LOW,)), lacks) if lacks else self._scarce
 
@@ -102,8 +107,9 @@ class DiskRoom:
         causes = []
         if free_inodes is not None and free_inodes < MIN_INODES:
             causes.append(INODES_LOW)
-        # A failure to allocate the reserve file indicates a disk quota only if the file
-        # system reports plenty of free space.
+        # The file system reports plenty of free space, and yet we could not allocate
+        # the reserve file. That points to a disk quota. (With little free space, the
+        # failure would say nothing about a quota.)
         if self._is_reserve_refused and self._has_plenty():
             causes.append(QUOTA_LOW)
         return (DISK_LOW, *causes) if is_low or causes else ()

@@ -10,7 +10,11 @@ MAX_EXPECTED = 16
 
 
 class Divergence:
-    """Compares the ledger's running CRC with the leader's."""
+    """Ends the process if this replica's state differs from the leader's.
+
+    Each replica's ledger keeps a running checksum (CRC) of the outcomes of all applied
+    commands. This class compares our checksum with the leader's, at the same log index.
+    """
 
     def __init__(self, ledger: Ledger, fatal: Callable[[str], NoReturn]) -> None:
         self._ledger = ledger

@@ -23,9 +23,9 @@ from cluster.raft.wire import NewerTerm, PreVote, PreVoteGranted
 
 SOON_MIN_S = 0.02
 SOON_SPREAD_S = 0.12
-# Two replicas count as simultaneous rivals if the time between their requests for
-# pre-votes is at most this fraction of the shortest election timeout. If their logs are
-# equal, the replica with the smaller id then campaigns first.
+# Two replicas count as asking for pre-votes at the same time if their requests are
+# close together: at most this fraction of the shortest election timeout apart. If their
+# logs are equally new, the replica with the smaller node id then campaigns first.
 RIVAL_SHARE = 0.2
 
 
@@ -64,9 +64,9 @@ class Election:
         self._granted: set[str] = set()
         self._won = False
         self._asked_s = float("-inf")
-        # True if, since our last pre-vote round, we have let another candidate campaign
-        # first. We yield only once per round, so a peer that never wins cannot block
-        # us.
+        # True if we have let another candidate campaign first since we last asked for
+        # pre-votes. We postpone our own attempt only once between two such requests.
+        # Otherwise a peer that keeps asking but never wins could block us.
         self._has_yielded = False
         self._is_link_down = False
         # The number of pre-vote rounds that were begun, for the metrics.
@@ -87,7 +87,8 @@ class Election:
         if core.election_deadline_s + self._extra_wait_s() >= now:
             return
         if not self._may_campaign():
-            # Ignore the leader's request that we take over.
+            # We may not campaign now. So if the leader has asked us to take over,
+            # ignore that request.
             core.is_asked_to_lead = False
             self._postpone(now)
         elif core.other_voters and not core.is_asked_to_lead:
@@ -96,9 +97,10 @@ class Election:
             core.may_campaign = True
 
     def _extra_wait_s(self) -> float:
-        """Return the duration of two disk syncs during a possible election, else 0.
+        """Return how much to add to the election timeout, to allow for disk syncs.
 
-        See rule 4 at the top of this module.
+        While another replica may be holding an election, this is the duration of two
+        syncs (rule 4 at the top of this module). Otherwise it is 0.
         """
         core = self._core
         is_under_way = self._has_yielded or core.leader is None
@@ -148,13 +150,14 @@ class Election:
         That requires two things. First, we have just asked for pre-votes too, or have
         already won them. Second, our node id is smaller than the peer's.
         """
-        # Our pre-vote request may have waited for a disk sync before it was sent.
+        # Subtract the duration of a disk sync, because our pre-vote request may have
+        # waited for one before it was sent.
         asked_ago_s = library.now_s() - self._asked_s - self._sync_s()
         is_rival = self._won or asked_ago_s < RIVAL_SHARE * self._election_min_s
         return is_rival and self._node_id < peer
 
     def _yield(self) -> None:
-        """Let another replica try first."""
+        """Abandon our pre-vote round and postpone the next, so a peer can go first."""
         if not self._has_yielded:
             self._has_yielded = True
             self._void_round()
@@ -171,7 +174,7 @@ class Election:
             self._won = True
 
     def _void_round(self) -> None:
-        """Ignore further answers to the present round."""
+        """Abandon our current request for pre-votes, and ignore late answers to it."""
         self._round += 1
         self._won = False
 
@@ -181,11 +184,11 @@ class Election:
         return is_fresh and not self._is_link_down
 
     def leader_link_broke(self) -> None:
-        """Ask for pre-votes soon: the leader's process or host is probably gone.
+        """Ask for pre-votes soon, because our connection to the leader has broken.
 
-        If only our connection to the leader broke, the peers are still in contact with
-        the leader, and refuse the pre-vote. The random delay keeps two followers from
-        campaigning against each other.
+        The leader's process or host is probably gone. If the leader is in fact alive,
+        the other peers still hear from it, and refuse our pre-vote. We wait for a short
+        random time first, so that two followers do not campaign against each other.
         """
         self._is_link_down = True
         self._ask_soon()
@@ -204,16 +207,19 @@ class Election:
         self._void_round()
 
     def on_newer_term(self, _: str, message: NewerTerm) -> None:
-        """Adopt the newer term that a peer reports.
+        """Handle a peer's message that our term is outdated, by adopting its term.
 
-        A leader adopts the term only if the message answers one of the leader's
-        appends.
+        The peer sends this message in answer to an append or to a pre-vote request. If
+        we are the leader, we act only on an answer to an append.
         """
         if not self._core.is_leader or message.to_append:
             self.learn_term(message.term)  # A newer term also makes a leader step down.
 
     def learn_term(self, term: int) -> None:
-        """Step down and adopt ``term`` if it is newer, so older leaders are ignored."""
+        """If ``term`` is newer than ours, adopt it and become a follower.
+
+        From then on, we ignore leaders of older terms.
+        """
         core = self._core
         if term > core.term:
             core.set_term(term, None)

@@ -178,10 +178,10 @@ class Eligibility:
             peer = peers[self._asked % len(peers)]
             self._asked += 1
             if self._core.hand_over_to(peer):
-                # Append nothing during the transfer. With one more entry, our log would
-                # be longer than the candidate's, and the candidate would not get our
-                # vote. Allow for disk syncs, since the candidate syncs its new term
-                # before it asks for votes.
+                # The peer is about to campaign, so append no entries for a while. With
+                # one more entry, our log would be longer than the peer's, and we would
+                # refuse it our vote. The pause includes the time of two disk syncs,
+                # because the peer syncs its new term before it asks for votes.
                 syncs_s = 2 * self._writer.expected_s()
                 self._core.hold_proposals(self._timing.election_min_s / 3 + syncs_s)
                 self._next_ask_s = now_s + self._timing.election_min_s + syncs_s

@@ -99,7 +99,11 @@ class Founding:
         self._unlisted_members: set[str] = set()
 
     def tick(self, now_s: float) -> None:
-        """Send FoundQuery to all peers, if a query is due and it is our job to ask."""
+        """Every ROUND_S, ask all peers whether they belong to a cluster already.
+
+        Only some replicas ask. Among empty replicas, it is the one with the smallest
+        id. After the founding, the members keep asking until the first election.
+        """
         if now_s < self._next_round_s or not self._is_mine_to_ask(self._current()):
             return
         me = self._current()
@@ -151,20 +155,27 @@ class Founding:
         self._adopt(self._becoming)
 
     def on_query(self, peer: str, message: FoundQuery) -> None:
-        """Answer with our cluster and term, unless our settings omit a member.
+        """Tell a peer that wants to found a cluster our cluster id and our term.
 
-        If we know of a member that our settings omit, those settings may be outdated,
-        so this replica must not help to found a cluster (rule 5).
+        We do not answer if we have no cluster yet, and know of a cluster member that is
+        missing from our settings. Those settings may be outdated, so we must not help
+        to found a cluster (rule 5 at the top of this file).
         """
         if self._unlisted_members and self._becoming is None:
             return
-        # Use the new identity even if it is not on disk yet.
+        # If we have just founded or joined a cluster, answer with that cluster's id,
+        # even if our new identity is not on disk yet.
         mine = self._becoming or self._current()
         state = FoundState(message.round, mine.cluster_id, self._term())
         self._send(peer, state)
 
     def on_state(self, peer: str, message: FoundState) -> None:
-        """Record a peer's answer; decide once all peers have answered this round."""
+        """Record a peer's answer to our FoundQuery, and act once all have answered.
+
+        We do nothing if any peer has seen an election. Otherwise, an empty replica
+        founds a cluster if no peer has one. A replica that has a cluster invites the
+        empty peers, unless some peer belongs to another cluster.
+        """
         if message.round != self._round:
             return
         me = self._current()
@@ -194,10 +205,11 @@ class Founding:
             self._become(me, message.cluster_id, Standing.MEMBER, "founded")
 
     def on_cluster_seen(self, peer: str, seen: Seen) -> None:
-        """Record a peer's hello; join its cluster after hellos from enough members.
+        """Record a peer's hello; if our disk is empty, try to join the peer's cluster.
 
-        The newest member list in those hellos decides how many are enough. Our own list
-        is not used, since it comes only from our settings.
+        We join once we have hellos from enough members of that cluster (rule 3 at the
+        top of this file). To count them, we use the newest member list in those hellos.
+        We do not use our own list, since it comes only from our settings.
         """
         me = self._current()
         # Forget what the peer said before, because it may have restarted and lost its
@@ -227,10 +239,11 @@ class Founding:
         return library.now_s() >= self._joins_from_s
 
     def must_hear(self, peer: str) -> bool:
-        """True if we may join a cluster now, but need a new hello from ``peer``.
+        """True if we need a new handshake with ``peer``, to join its cluster.
 
-        A replica may not join until ``vote_counts_s`` have passed since its start.
-        Hellos that arrived before then do not count.
+        An empty replica must wait ``vote_counts_s`` after its start before it joins,
+        and hellos that arrive during that wait do not count. So this is true if the
+        wait is over, and we have not recorded a hello from ``peer`` since.
         """
         return self._may_join() and peer not in self._seen
 

@@ -223,7 +223,8 @@ class Gateway:
         elif reason in (OTHER_CLUSTER, OTHER_HISTORY) or (
             reason is not None and node.identity.standing is Standing.EMPTY
         ):
-            # The peer would refuse us for the same reason.
+            # The peer would refuse our hello for the same reason. So record this as its
+            # refusal of us, too.
             self._refused_by(peer, reason)
         return reason
 
@@ -272,7 +273,11 @@ class Gateway:
             self.peers.report_refusal("a peer has another history", peer, text)
 
     def knows_trials(self, peer: str) -> bool:
-        """True if the peer's version expects handshakes that only test credentials."""
+        """True if the peer's version knows about trial handshakes.
+
+        A trial handshake only tests whether the peer accepts our credentials, and then
+        disconnects (see ``LinkEvents.knows_trials``).
+        """
         said = self.peers.find(peer).hello
         return said is not None and said.logs is not None
 
@@ -375,8 +380,9 @@ class Gateway:
 
     def _on_offer(self, peer: str, message: wire.SnapshotOffer) -> None:
         node = self._node
-        # Ignore offers from older terms only. Our term may be behind the offer's, since
-        # a new leader may send the offer before its first append.
+        # Ignore an offer from an older term, but accept one from a newer term. A new
+        # leader may send the offer before its first append, so we may not have learned
+        # its term yet.
         if message.term < node.core.term:
             return
         if self._is_other_committed(message.index, message.snapshot_term):
@@ -442,10 +448,11 @@ class Gateway:
             self._node.removal.check(now_s)
 
     def follow_members(self) -> None:
-        """Dial the members that the cluster has agreed on, and no other replica.
+        """Update our connections to match the committed member list.
 
-        As an exception, we stay connected to a peer if it has a newer member list. One
-        of those peers may be the leader, from which we will learn that list.
+        We dial new members, and disconnect from replicas that are not in the list. The
+        exception is a peer that has a newer member list than ours: we stay connected to
+        it. It may be the leader, from which we will learn the newer list.
         """
         me = self._node.identity
         if me.standing is Standing.EMPTY:

@@ -140,9 +140,10 @@ def refusal(
         if me.cluster_id != hello.cluster_id:
             return OTHER_CLUSTER
         return _refusal_among_members(me, peer, hello)
-    # At least one side has no cluster yet, so that side's member list comes only from
-    # its settings. If we have no cluster, the peer's list must contain us. If the peer
-    # has no cluster, our list must contain the peer.
+    # At least one of the two replicas has no cluster yet. The member list of such a
+    # replica comes only from its settings. So it is the other replica's list that must
+    # include it: the peer's list must include us if we have no cluster, and our list
+    # must include the peer if the peer has none.
     knows_us = me.node_id in hello.members or bool(me.cluster_id)
     if not knows_us or (peer not in me.members and not hello.cluster_id):
         return NOT_A_MEMBER

@@ -102,9 +102,11 @@ class HighWaterMarks:
         report: Report,
         damaged_s: float | None = None,
     ) -> None:
-        """``content(marks)`` returns the whole content of the file for these marks.
+        """Start with the marks in ``remembered``, which were read from the file.
 
-        ``damaged_s`` is the time at which the file was found damaged, or None.
+        The callback ``content(marks)`` builds the record that is saved to the file.
+        ``damaged_s`` is the time at which the file was found damaged, or None if it was
+        not.
         """
         self._damaged_s = damaged_s
         self._marks = {} if remembered is None else dict(remembered.marks)

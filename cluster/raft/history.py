@@ -42,10 +42,11 @@ class Run(NamedTuple):
 
 
 class History:
-    """The log as a list of runs, where a run is a range of entries of one term.
+    """Summarizes a log as a list of runs. A run is a range of entries of one term.
 
-    It includes runs whose entries a snapshot has replaced. For the oldest run,
-    ``first_index`` is only the first entry that we know of; the run may be longer.
+    A run stays in the list even after a snapshot has replaced its entries. The oldest
+    run may really have begun before its ``first_index``, which is just the earliest
+    entry that we know of.
     """
 
     def __init__(self, log: Iterable[LogEntry] = ()) -> None:
@@ -80,12 +81,14 @@ class History:
         return _until(self._runs, index)
 
     def extend_back(self, older: Sequence[Run], committed_index: int) -> None:
-        """Extend our history backwards with the earlier runs in ``older``.
+        """Add the runs from ``older`` that precede our own oldest run.
 
-        ``older`` is the history from a peer or a snapshot of the same cluster, and is
-        committed up to ``committed_index``. There may be a gap between its end and our
-        first run, if the term is the same on both sides of the gap. Terms never
-        decrease in a log, so every entry in the gap then has that term.
+        ``older`` is the history of a peer or of a snapshot of the same cluster. Its
+        entries are committed up to ``committed_index``.
+
+        ``older`` may end before our history begins. We can still join the two if it
+        ends in the same term in which our history begins. Terms never decrease in a
+        log, so all entries in between must have that term, too.
         """
         if not self._runs:
             return
@@ -136,9 +139,10 @@ def _until(runs: Sequence[Run], index: int) -> tuple[Run, ...]:
 
 
 def _since(runs: Sequence[Run], index: int) -> list[tuple[int, int]]:
-    """Return (term, first index) of each run, for the log from ``index`` on.
+    """Describe the log from ``index`` on, as one (term, first index) pair per run.
 
-    The first run in ``runs`` must begin at or before ``index``.
+    The run that contains ``index`` is shown as beginning at ``index``. ``runs`` must
+    contain that run, so its first run must not begin after ``index``.
     """
     covering = [run for run in runs if run.first_index <= index][-1]
     later = [run[:2] for run in runs if run.first_index > index]

@@ -71,8 +71,9 @@ class RaftJournal(Journal):
         self._commit_index = min(commit_index, last) if last else 1
         self._commit_written = self._commit_index
         self._truncations = 0
-        # If the previous process was killed, the log that we have just read may be only
-        # in the page cache. So the log counts as durable only after the first sync.
+        # Queue a record, to force a first disk sync. If the previous process was
+        # killed, the log that we have just read may be only in the page cache. So the
+        # log counts as durable only after that sync.
         self._append(HardState(term, voted_for))
 
     @property
@@ -166,7 +167,11 @@ class RaftJournal(Journal):
         return True
 
     def reset(self, index: int, term: int) -> None:
-        """Replace the log by one no-op entry with a snapshot's last index and term."""
+        """Discard the whole log, because a snapshot replaces it.
+
+        ``index`` and ``term`` identify the snapshot's last entry. The new log consists
+        of one no-op entry that stands in for it.
+        """
         self.log[:] = [(NO_OP, index, term)]
         self._forget_lists()
         self._cut(index)
@@ -175,7 +180,10 @@ class RaftJournal(Journal):
         self._append(Reset(index, term))
 
     def learn_history(self, meta: SnapshotMeta) -> None:
-        """Add a snapshot's older terms to our history of terms (see `history`)."""
+        """Extend our history of terms with the history that a snapshot carries.
+
+        The snapshot can tell us about terms from before our log begins (see `history`).
+        """
         older = [Run(*run) for run in meta.history or ()]
         self.history.extend_back(older, meta.index)
 

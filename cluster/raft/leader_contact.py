@@ -67,18 +67,18 @@ class LeaderContact:
         return seen
 
     def _has_leaders_log(self) -> bool:
-        """True if this replica has applied all that was committed before it started.
+        """True if we have applied everything that was committed before we started.
 
-        That is the case if the last applied entry belongs to one of these terms:
+        We can tell from the term of the last entry that we have applied. Either of
+        these is enough:
 
-        1. A term in which this process was the leader.
-        2. The term of a leader from which this process has accepted an append. In this
-           case we must also have applied the log up to the commit index that the first
-           such append carried. Otherwise we may only have replayed old entries from our
-           own disk.
+        1. This process was the leader in that term.
+        2. This process has accepted an append from the leader of that term, and has
+           applied the log up to the commit index in the first such append. Without the
+           second condition, we might only have replayed old entries from our own disk.
 
-        The check uses terms and not the current leader, because the leader may have
-        changed since the entry was applied.
+        We look at the entry's term and not at the current leader, because the leader
+        may have changed since the entry was applied.
         """
         core = self._core
         if core.applied_term == 0:
@@ -106,14 +106,14 @@ class LeaderContact:
         return self._age_s(max((h for h in heard if h is not None), default=None))
 
     def complete_age_s(self) -> float | None:
-        """Return the seconds since our log was last known to be complete.
+        """Return the seconds since our log last had all committed entries.
 
-        Our log is known to be complete when an append arrives whose commit index is
-        within our log, and while this replica is the leader.
+        We know that our log has them while we are the leader, and whenever an append
+        arrives whose commit index is not beyond the end of our log.
 
-        A replica may stop acknowledging entries, for example because its disk is full.
-        The leader then stops sending it entries after a few MiB. The replica still
-        receives the leader's heartbeats, but its state grows stale.
+        This age can grow even while the leader's heartbeats arrive. If a replica stops
+        acknowledging entries, for example because its disk is full, the leader stops
+        sending it entries after a few MiB. The replica's state then grows stale.
         """
         complete = (self._transport.complete_s, self._led_until_s)
         return self._age_s(max((c for c in complete if c is not None), default=None))

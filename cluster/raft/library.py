@@ -30,7 +30,8 @@ from pysyncobj.version import VERSION
 from cluster.errors import StartRefused
 from cluster.members import Members
 
-# The library's own names that the rest of the package uses.
+# PySyncObj's own names, re-exported so that the rest of the package can import them
+# from here.
 __all__ = ["FAIL_REASON", "Journal", "Node", "SyncObjConf", "Transport"]
 
 SUPPORTED_VERSION = "0.3.17"
@@ -42,7 +43,9 @@ socket.inet_ntop = _socket.inet_ntop
 # The library's states, as ``LibraryCore.state_changed`` gets them.
 FOLLOWER, CANDIDATE, LEADER = 0, 1, 2
 
-# ``answer(result, reason)``: how the library answers a proposal; reason 0 is success.
+# The callback by which the library reports the result of a proposal. It is called as
+# ``answer(result, reason)``, where ``reason`` is a FAIL_REASON code, and 0 means
+# success.
 LibraryCallback = Callable[[Any, int], None]
 # Where the answer to a proposal goes: either to a callback, or to the follower that
 # forwarded the proposal. In the second case, this is the pair (follower, its request
@@ -53,8 +56,9 @@ LibraryMessage = dict[str, Any]
 
 # The library's private attributes that ``LibraryCore`` exposes as properties.
 ATTRIBUTES: set[str] = set()
-# The methods ("steps") of ``LibraryCore`` that a subclass may override. Each step's
-# name maps to the name of the library's private method that an override replaces.
+# The library's private methods that a subclass of ``LibraryCore`` may override. We call
+# them steps. Each key is the readable name that the subclass uses, and its value is the
+# library's own name for that method.
 STEPS = {
     "may_start_election": "_SyncObj__connectedToAnyone",
     "apply_committed": "_SyncObj__applyLogEntries",
@@ -87,10 +91,10 @@ GLOBALS = (
 
 
 class NodeId(str, Node):
-    """A node that is a plain string, so that C code compares and hashes it.
+    """The library's ``Node`` for one peer, implemented as the string of its node id.
 
-    This is for speed: the library keeps its state per peer in dictionaries keyed by
-    node.
+    This is for speed. The library keeps its state per peer in dictionaries whose keys
+    are nodes, and Python compares and hashes a string in C.
     """
 
     __slots__ = ()
@@ -135,14 +139,19 @@ class LibraryCore(SyncObj):
     """
 
     def __init_subclass__(cls) -> None:
-        """Replace each step of the library that ``cls`` overrides (see STEPS)."""
+        """Make the library call the methods that the subclass ``cls`` overrides.
+
+        The subclass defines them under their readable names. This installs each of them
+        under the library's private name as well (see STEPS).
+        """
         for step, name in STEPS.items():
             if step in vars(cls):
                 setattr(cls, name, vars(cls)[step])
 
-    # The library's constructor reads all attributes of the object, including our
-    # properties below. At that point it has not yet set these private attributes, which
-    # the properties read. So they need defaults.
+    # Defaults for four private attributes of the library. The library's constructor
+    # reads every attribute of the object, including our properties below. Those
+    # properties read these four attributes, which the constructor has not yet set at
+    # that point.
     _SyncObj__newAppendEntriesTime = 0.0
     _SyncObj__commandsLocalCounter = 0
     _SyncObj__commandsWaitingCommit = _SyncObj__commandsWaitingReply = None
@@ -165,7 +174,9 @@ class LibraryCore(SyncObj):
     joining_members: set[NodeId] = _private("readonlyNodes")
     connected_members: set[NodeId] = _private("connectedNodes")
 
-    # A leader's nextIndex[] and matchIndex[], and when each follower last answered.
+    # What a leader tracks for each follower: the next entry to send to it, the last
+    # entry that it is known to have, and when it last answered. The Raft paper calls
+    # the first two nextIndex[] and matchIndex[].
     next_index: dict[NodeId, int] = _private("raftNextIndex")
     match_index: dict[NodeId, int] = _private("raftMatchIndex")
     answered_s: dict[NodeId, float] = _private("lastResponseTime")
@@ -234,7 +245,7 @@ class LibraryCore(SyncObj):
         super()._checkCommandsToApply()
 
     def member_change_in(self, command: bytes) -> Members | None:
-        """Return the change of members in a proposal, None for any other proposal."""
+        """Return the member list that ``command`` proposes, or None if it has none."""
         raise NotImplementedError
 
     def may_change_members(self, wanted: Members) -> bool:

@@ -21,9 +21,10 @@ from cluster.storage.wal import Wal
 
 # A disk counts as slow if a sync takes longer than this.
 SLOW_SYNC_S = 0.1
-# Raft's timeouts are extended by the measured duration of a disk sync. That duration is
-# capped at this value, since a slower disk could not deliver a vote within
-# ``Timing.vote_counts_s`` anyway.
+# The longest disk sync that Raft's timeouts allow for. The timeouts grow with the
+# measured duration of a sync, and a longer sync counts as this long. Allowing more
+# would not help: a slower disk could not deliver a vote within ``Timing.vote_counts_s``
+# anyway.
 MAX_FOLLOWED_S = 1.8
 
 
@@ -97,10 +98,11 @@ class LogWriter:
         return min(max(self.last_sync_s, self.busy_s()), MAX_FOLLOWED_S)
 
     def rested_s(self, syncs: float) -> float:
-        """Return the time at which a slow disk will have been idle long enough.
+        """Return when a slow disk will have been idle for as long as ``syncs`` syncs.
 
-        ``syncs`` is the required idle time, as a multiple of the usual duration of a
-        sync. Returns 0.0 if the disk is not slow, so that the caller does not wait.
+        Callers use this time to delay their next sync. For example, with ``syncs=10``
+        and syncs that take 0.2 s, it is 2 s after the last sync ended. Returns 0.0 if
+        the disk is not slow, so that the caller does not wait.
         """
         if self.last_sync_s <= SLOW_SYNC_S:
             return 0.0

@@ -32,8 +32,8 @@ FORMAT = 1
 class MemberAddress(msgspec.Struct, frozen=True, array_like=True):
     """Where one member is. Each field is ``host:port``, or empty if it is unknown."""
 
-    # The address in the member's hello. It may be valid only on the member's own host
-    # (``localhost``).
+    # The address that the member announced in its hello. It might not work from our
+    # host, for example if it is ``localhost``.
     announced: str = ""
     # The IP address at which this replica was last connected to the member.
     reached: str = ""

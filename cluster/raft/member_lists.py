@@ -41,10 +41,11 @@ class MemberLists:
         return not self._pending
 
     def added(self, command: bytes, index: int) -> None:
-        """Record the member list in an entry that was just appended.
+        """Record the member list of a MEMBERS entry that was just appended to the log.
 
-        A list that is no newer than the committed list is ignored: either we know it
-        already, or its entry was never committed and will be truncated.
+        The list is ignored unless it is newer than our committed list. An ignored list
+        is one that we know already, or one whose entry was never committed and will be
+        truncated.
         """
         made = members.decode(memoryview(command)[1:])
         if made.epoch > self.committed.epoch:
@@ -65,8 +66,9 @@ class MemberLists:
     def begin(self, members: Members) -> None:
         """Adopt the member list of the cluster that this replica has just joined.
 
-        This replaces our own list even if both have the same epoch, because our list
-        then came from the settings.
+        Unlike ``learn``, this also accepts a list whose version number (epoch) equals
+        ours. That is needed because, before joining, our list came only from our
+        settings.
         """
         if members.epoch >= self.committed.epoch:
             self.committed = members

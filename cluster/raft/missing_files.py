@@ -1,8 +1,10 @@
 """Notices that log files or the snapshot were deleted while the replica runs.
 
-Writes to a deleted file succeed, so without this check the loss would show only when
-the next start fails. The replica keeps running despite the loss: if the files of all
-replicas were deleted, the catalog exists only in the replicas' memory.
+Writes to a deleted file succeed. So without this check, nobody would notice the loss
+until the next start fails.
+
+The replica reports the loss, but keeps running. The files may have been deleted on all
+replicas, and their memory would then hold the only copies of the catalog.
 """
 
 from collections.abc import Callable
@@ -47,7 +49,8 @@ class MissingFiles:
             # another thread replaces the snapshot.
             return self._missing(snapshot) and self._missing(snapshot)
 
-        # Errors are ignored here, since `disk_room` reports an unreadable directory.
+        # If the directory cannot be listed, ignore the error: `disk_room` already
+        # reports an unreadable directory.
         self._log_worker.submit(look, self._seen, lambda _: None)
 
     def _missing(self, snapshot: SnapshotMeta | None) -> tuple[str, ...]:

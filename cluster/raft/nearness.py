@@ -32,9 +32,9 @@ from cluster.raft.wire import IndexAnswer, IndexQuery, Message
 # append periods (heartbeat intervals). With a larger or unknown lag, it asks in every
 # period.
 ASK_EVERY_PERIODS = 5
-# Each answer from the leader names a log index, and waits in a queue until this replica
-# has applied that index. This is the size limit of that queue. When the queue is full,
-# a new answer replaces the newest queued answer.
+# The most answers from the leader that we keep. An answer contains a log index, and we
+# keep it until we have applied the log up to that index. At the limit, a new answer
+# replaces the newest one that we have kept.
 MAX_ANSWERS = 1_024
 
 
@@ -52,9 +52,10 @@ class Nearness:
         first_number: int,
         report: Report,
     ) -> None:
-        """Queries are numbered from ``first_number``, which must be random.
+        """``first_number`` is where the numbers of our queries start.
 
-        That way we ignore late answers to queries from before our last restart.
+        It must be random, so that our numbers differ from those before our last
+        restart. A late answer to a query from before the restart is then ignored.
         """
         self._core = core
         self._transport = transport
@@ -62,19 +63,22 @@ class Nearness:
         self._send = send
         self._timing = timing
         self._report = report
-        # A query's number is ``first_number`` plus the milliseconds since ``_began_s``.
-        # The answer repeats the number, and so tells us when we asked. Unanswered
-        # queries therefore take no memory.
+        # We encode the time of a query in its number, which is ``first_number`` plus
+        # the milliseconds since ``_began_s``. The leader's answer repeats the number,
+        # and so tells us when we asked. So we need not store the queries that await an
+        # answer.
         self._first_number = first_number
         self._began_s = library.now_s()
         self._asked_s = float("-inf")
-        # The leader's answers whose index we have not applied yet, the oldest first.
-        # Each item is (time of our query, the leader's index).
+        # The leader's answers that we keep until we have applied the log up to the
+        # index in them, the oldest first. Each item is (time at which we asked, index
+        # in the answer).
         self._answers: deque[tuple[float, int]] = deque()
         # The state has all writes that were acknowledged before this time.
         self._complete_s: float | None = None
-        # When an append first arrived while the lag exceeded ``Timing.near_s``. Reset
-        # to None when the lag is within that limit again.
+        # The arrival time of the first append that found us lagging by more than
+        # ``Timing.near_s``. It tells how long we have been hearing from the leader
+        # without catching up. Reset to None when the lag is within that limit again.
         self._heard_late_s: float | None = None
         self.is_lagging = False
 
@@ -106,9 +110,10 @@ class Nearness:
         Called while the replica is catching up.
         """
         now_s = library.now_s()
-        # If one of our own proposals was applied here, we have every write that was
-        # acknowledged before we made that proposal. So no query is needed. The proposal
-        # is at most half of ``near_s`` old (see `proposals`).
+        # No query is needed if we have applied one of our own proposals. We then have
+        # every write that was acknowledged before we made that proposal. The flag is
+        # set only for a proposal that is at most half of ``near_s`` old (see
+        # `proposals`), so we use that as our lag.
         if self._core.has_applied_own:
             self.was_complete(now_s - self._timing.near_s / 2)
             return True
@@ -133,12 +138,13 @@ class Nearness:
             self._report("this replica lags behind the leader", fields)
 
     def _hears_leader_late(self) -> bool:
-        """True if appends have been arriving for a while, and the lag is still large.
+        """True if our lag stays large although the leader's appends keep arriving.
 
-        We measure the lag by asking the leader for its index. After the leader was
-        silent for long, the measured lag stays large until the leader has answered a
-        new query and we have applied up to the index in its answer. Reporting that lag
-        at the first append after the silence would be a false alarm.
+        The appends must have been arriving for longer than ``Timing.near_s``, which
+        avoids a false alarm after a long silence of the leader. When such a silence
+        ends, the measured lag is still large. It drops only once the leader has
+        answered a new query, and we have applied the log up to the index in that
+        answer.
         """
         timing, heard_s = self._timing, self._transport.last_append_s
         if heard_s is None or self._complete_s is None:
@@ -151,11 +157,13 @@ class Nearness:
         return lag_s > timing.lagging_s and heard_s - self._heard_late_s > timing.near_s
 
     def is_majority_near(self) -> bool:
-        """True if a majority of voters is up to date, not counting this replica.
+        """True if the other voters that are up to date form a majority without us.
 
-        Versions up to 0.3.0 do not report whether they are up to date. A peer with such
-        a version counts as up to date only if it is the leader and another peer reports
-        being up to date. That report shows that the leader is alive.
+        Peers say in their health reports whether they are up to date, but versions up
+        to 0.3.0 do not. So a connected leader counts as up to date even without such a
+        report, as long as another peer reports being up to date. That peer's report
+        shows that the leader is alive. A follower with such an old version does not
+        count.
         """
         near, quorum = self._peers.near(), self._core.quorum
         if near:
@@ -180,7 +188,10 @@ class Nearness:
             self._keep(heard_s, self._transport.leader_commit)
 
     def on_query(self, peer: str, query: IndexQuery) -> None:
-        """As leader, answer with an index that covers every acknowledged write."""
+        """As leader, answer a follower that is measuring its lag.
+
+        We send a log index such that every acknowledged write is at or before it.
+        """
         core = self._core
         if core.is_leader and not core.unconfirmed_s():
             # A new leader does not know yet how much of its log is committed, so it
@@ -190,7 +201,10 @@ class Nearness:
             self._send(peer, IndexAnswer(query.number, index))
 
     def on_answer(self, _peer: str, answer: IndexAnswer) -> None:
-        """Record the leader's index, unless the query was sent before our restart."""
+        """Record the log index with which the leader has answered our query.
+
+        The answer is ignored if it belongs to a query from before our last restart.
+        """
         asked_s = self._began_s + (answer.number - self._first_number) / 1000
         if self._began_s <= asked_s <= library.now_s():
             self._keep(asked_s, answer.index)
@@ -199,8 +213,9 @@ class Nearness:
         answers = self._answers
         if answers and asked_s <= answers[-1][0]:
             return
-        # Drop earlier answers with the same or a higher index: a former leader may have
-        # named an index that the log will not reach soon. Also keep the queue bounded.
+        # Drop the earlier answers whose index is not below the new one. Such an answer
+        # may come from a former leader, and the log may not reach its index soon. Also,
+        # if the queue is full, drop its newest answer to make room.
         while answers and (answers[-1][1] >= index or len(answers) >= MAX_ANSWERS):
             answers.pop()
         answers.append((asked_s, index))

@@ -54,11 +54,14 @@ MIN_WAIT_S = 0.001
 # The timer's longest wait: short enough to notice a hanging disk, and to send
 # keep-alives.
 MAX_WAIT_S = 0.05
-# A leader with a slow disk delays its next disk sync in two steps. First it waits until
-# the entries of the last sync are committed (COMMIT_SYNCS), so that the replicas that
-# proposed them get their answers. Then it waits for the next batches of those replicas
-# (GATHER_SYNCS). Those batches would otherwise just miss the next sync, and each write
-# would take twice as long. Both constants are fractions of the duration of a sync.
+# A leader with a slow disk waits a little between two syncs, so that more batches get
+# into the next one. Otherwise they would just miss that sync, and each write would take
+# twice as long.
+#
+# The leader first waits until the entries of the last sync are committed, so that the
+# replicas that proposed them get their answers. It then waits GATHER_SYNCS for the next
+# batches of those replicas. The whole wait lasts at most COMMIT_SYNCS. Both constants
+# are fractions of the duration of a sync.
 COMMIT_SYNCS, GATHER_SYNCS = 0.5, 0.05
 # On a slow disk, a sync that only saves the commit index would delay the next real
 # write. So such a sync waits until the disk has been idle for IDLE_SYNCS times the
@@ -396,8 +399,8 @@ class RaftNode:
         self.rollback.check()
         self._events.ticked()
         now = library.now_s()
-        # The election deadline may have moved earlier, for example because the
-        # connection to a peer broke.
+        # Make the timer fire sooner if necessary. The election deadline may have moved
+        # to an earlier time, for example because the connection to a peer broke.
         self._timer.advance(self._next_due_s(now), now_s=now)
 
     def _tick(self) -> None:
@@ -419,11 +422,12 @@ class RaftNode:
             writer.busy_s() > SLOW_SYNC_S
             and journal.handed_index == journal.durable_index
         ):
-            # New entries are normally sent once the log worker has them. Here, however,
-            # the worker is busy with a slow sync that contains no entries, so send the
-            # new entries without waiting for it. Otherwise the followers would think
-            # that the leader is idle, and would keep counting down the leases while
-            # writes are stalled.
+            # Normally we send new entries to the followers once the log worker has
+            # taken them. But the worker is now busy with a slow sync that contains no
+            # entries, so send the new entries without waiting for it. The followers
+            # then see uncommitted entries, and can tell that writes are stalled.
+            # Otherwise they would think that the leader is just idle, and would keep
+            # counting down the leases.
             journal.handed_index = journal.last_index
 
     def _is_gathering(self) -> bool:
@@ -476,8 +480,9 @@ class RaftNode:
             self._report("became leader", {"term": self.core.term})
 
     def _send_question(self, peer: str, message: Message) -> bool:
-        # Check the peer's version before sending an answer, too, and not only before a
-        # question. The peer may have restarted with an older version since it asked.
+        # This method sends both questions and answers, and only to a peer whose version
+        # knows these messages. Even an answer needs that check, because the peer may
+        # have restarted with an older version since it asked.
         said = self.peers.find(peer).hello
         knows = said is not None and said.knows_questions
         return knows and self.gateway.put(peer, message)
@@ -553,11 +558,12 @@ class RaftNode:
             self.sender.offer(peer, newest, self.core.term)
 
     def _needed_by_followers(self) -> set[tuple[int, str]]:
-        """As leader, return which parts of the log the live followers may need.
+        """As leader, return which log entries the followers may still need.
 
-        A pair (index, follower) means that the follower may need the entries after that
-        index. Each follower has a pair for the end of its log, and a pair for each
-        later snapshot that it was offered or has accepted.
+        The result has pairs of (index, follower), where the follower may need the
+        entries after that index. One such index is the end of the follower's log. If
+        the follower was offered or has accepted a later snapshot, that snapshot's index
+        is included, too. Followers that were silent for FOLLOWER_GONE_S are left out.
         """
         core, now_s = self.core, library.now_s()
         needed: set[tuple[int, str]] = set()
@@ -601,7 +607,10 @@ class Timer:
     """
 
     def __init__(self, ring: Callable[[], None], *, tick_s: float) -> None:
-        """``advance`` moves the timer only if that saves at least ``tick_s``."""
+        """``ring`` is the function to call when the timer fires.
+
+        ``tick_s`` is the smallest amount by which ``advance`` moves the timer.
+        """
         self._ring = ring
         self._tick_s = tick_s
         self._loop = asyncio.get_running_loop()

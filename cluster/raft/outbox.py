@@ -1,15 +1,15 @@
 """Holds back outgoing messages until what they promise is on this replica's disk.
 
-1. A vote, a term or an ack depends on all records that the journal had when the message
-   was made. It is sent only after those records are synced.
+1. A message with a vote, a term or an ack relies on the records that the journal had
+   when the message was made. So it is sent only after all those records are synced.
 2. Appends are sent at once, so that the followers' syncs overlap with the leader's own.
-3. If there is only one voter, its appends also wait for the sync. With several voters,
-   Raft guarantees that a majority has the leader's term on disk, and has each entry on
-   disk before the entry is committed. With one voter, both guarantees depend on the
-   leader's disk alone.
-4. While an ack waits for a slow sync, an extra ack that confirms no entry is sent at
-   once. It tells the leader that this follower is alive, whichever release the leader
-   runs.
+3. The exception is a leader that is the only voter: its appends wait for its own sync.
+   Raft needs the leader's term to be on the disks of a majority, and also each entry
+   before it is committed. With several voters, the protocol ensures both. With one
+   voter, both depend on the leader's disk alone.
+4. If a follower's ack is waiting for a slow sync, the follower sends an extra ack at
+   once. The extra ack confirms no entry, and just tells the leader that the follower is
+   alive. This works whichever release the leader runs.
 
 The messages of one tick are sent at the end of the tick, so that an append with entries
 can replace an earlier empty append to the same peer.
@@ -59,7 +59,10 @@ class Outbox:
 
     @property
     def _is_lone(self) -> bool:
-        """True if there is only one voter, so appends must wait for its disk sync."""
+        """True if the cluster has only one voter.
+
+        Appends must then wait for our own disk sync (rule 3 at the top of this file).
+        """
         return self._journal.member_lists.is_lone
 
     def send(self, peer: str, message: Message) -> bool:
@@ -81,9 +84,10 @@ class Outbox:
         return True
 
     def send_when_synced(self, peer: str, message: Message) -> bool:
-        """Send ``message`` once the journal's present records are all on disk.
+        """Send ``message`` once all records that the journal has now are on disk.
 
-        A message that promises nothing about the disk is sent at once.
+        The message types in _PROMISE_NOTHING do not depend on our disk. They are sent
+        without waiting, unless the cluster has only one voter.
         """
         mark = self._journal.mark
         if type(message) in _PROMISE_NOTHING and not self._is_lone:

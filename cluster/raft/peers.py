@@ -9,8 +9,9 @@ from cluster.raft.hello import NOT_A_MEMBER, Hello, decode, refusal
 from cluster.status import OTHER_HISTORY, REMOVED, Condition, MemberView
 
 REPORT_EVERY_S = 60.0
-# The most refused handshakes to remember. A limit is needed because the connecting side
-# chooses the node id under which a refusal is stored.
+# The most refused handshakes to remember. We store each refusal under the node id that
+# the connecting side claims. That side could claim any number of different ids, so the
+# table needs a limit.
 MAX_REPORTED = 1_000
 # A refused handshake is shown in the status for this long. That is enough, since a
 # refused replica dials again every second.
@@ -60,7 +61,11 @@ class Peers:
         contradicts: Callable[[str, Hello], bool],
         report: Report,
     ) -> None:
-        """``contradicts(peer, hello)``: does the peer's log conflict with ours?"""
+        """Start with the other members, whose node ids are ``ids``.
+
+        The callback ``contradicts(peer, hello)`` returns True if the peer's hello shows
+        that its log conflicts with ours.
+        """
         self._peers = {peer: Peer() for peer in ids}
         # Ids of the other members.
         self.members = frozenset(ids)
@@ -98,7 +103,11 @@ class Peers:
     def judge(
         self, me: Identity, min_schema: int, peer: str, data: bytes
     ) -> str | None:
-        """Store a peer's hello and return None, or return the code of a refusal."""
+        """Decide whether to accept the hello in ``data``.
+
+        If we accept it, store it and return None. Otherwise return the code of the
+        reason for refusing it.
+        """
         hello = decode(data)
         reason = refusal(me, min_schema, peer, hello)
         if reason is None and hello is not None and me.cluster_id == hello.cluster_id:
@@ -215,8 +224,9 @@ class Peers:
     def with_other_history(self) -> list[str]:
         """Sorted ids of the replicas whose acknowledged writes conflict with ours.
 
-        Includes replicas that are not in our member list, since that list may come from
-        an old image of the disk.
+        The result may include replicas that are not in our member list. Our own disk
+        may have been restored from an old image, and our member list may then be
+        outdated.
         """
         recent = {peer: self.refusal_of(peer) for peer in self._refusals}
         codes = recent.items() | self.refusals().items()

@@ -9,8 +9,10 @@ from cluster.ledger import BatchResult
 from cluster.raft.library import FAIL_REASON, now_s
 from cluster.raft.node import RaftNode
 
-# Maps the library's result codes to outcomes. In measurements, no proposal with the
-# outcome REFUSED ended up in the log. About 6 % of those with the outcome UNKNOWN did.
+# Maps the library's result code for a proposal to the outcome that the batcher gets. We
+# measured how often a proposal ended up in the log despite an error code: never for the
+# codes that map to REFUSED, and in about 6 % of the cases for those that map to
+# UNKNOWN.
 _OUTCOMES = {
     FAIL_REASON.SUCCESS: AttemptOutcome.DONE,
     FAIL_REASON.QUEUE_FULL: AttemptOutcome.OVERLOADED,
@@ -41,10 +43,12 @@ def submit(node: RaftNode, payload: bytes, answer: OnOutcome) -> Callable[[], No
 
     def on_library(result: BatchResult | None, reason: int) -> None:
         if reason == FAIL_REASON.SUCCESS and not node.leader_contact.caught_up:
-            # A replica that acknowledges a write must also be ready to serve reads, so
-            # it must have caught up. If it applies a proposal soon after making it,
-            # that proves that it has caught up. An old proposal proves nothing, so make
-            # the batcher propose that batch again.
+            # Our proposal was applied, but this replica does not count as caught up
+            # yet. It must catch up before it acknowledges a write, because it must then
+            # be ready to serve reads, too. If we made the proposal only a moment ago,
+            # applying it proves that we have caught up. An older proposal proves
+            # nothing. In that case, report an unknown outcome, so that the batcher
+            # proposes the batch again.
             if now_s() > fresh_until_s:
                 reason = FAIL_REASON.UNKNOWN_OUTCOME
             else:

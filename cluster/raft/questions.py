@@ -36,9 +36,10 @@ class Questions:
         first_number: int,
         report: Report,
     ) -> None:
-        """Questions are numbered from ``first_number``, which must be random.
+        """``first_number`` is where the numbers of our questions start.
 
-        That way we ignore late answers to questions from before our last restart.
+        It must be random, so that our numbers differ from those before our last
+        restart. A late answer to a question from before the restart is then ignored.
         """
         self.handlers: Mapping[str, Handler] = {}
         self._node_id = node_id
@@ -54,7 +55,10 @@ class Questions:
     async def ask(
         self, peer: str, topic: str, body: bytes, deadline_s: float
     ) -> bytes | None:
-        """Return the answer of a peer, or of this replica; None if it gave none."""
+        """Ask ``peer`` a question, and return its answer, or None if it gave none.
+
+        ``peer`` may be this replica's own id. Our own handler then answers.
+        """
         if len(body) > MAX_BODY_BYTES:
             raise ValueError(f"a question may have at most {MAX_BODY_BYTES} bytes")
         question = Question(next(self._numbers), topic, body)

@@ -10,9 +10,10 @@ from cluster.raft.library import LibraryCore, NodeId
 
 
 class Quorum:
-    """The members of the cluster other than this replica (``node_id``).
+    """Tracks the other members, and works out what a majority of the voters has done.
 
-    Invariant: a leader has an entry in each of the library's tables for each follower.
+    Invariant: on a leader, the library's dictionaries ``next_index``, ``match_index``
+    and ``answered_s`` each have an entry for every follower.
     """
 
     def __init__(self, core: LibraryCore, node_id: str, members: Members) -> None:
@@ -48,8 +49,8 @@ class Quorum:
         self.followers = tuple(others)
         self.voters = tuple(one for one in there if one not in members.joining)
         self.is_voter = self._node_id in members.voters
-        # How many of the other voters form a majority together with this replica: for
-        # example, 1 of 2 others, or 2 of 3 or 4 others.
+        # How many other voters we need, besides ourselves, for a majority. For example,
+        # we need 1 in a cluster of three voters, and 2 in a cluster of four or five.
         self._needed = (len(self.voters) + 1) // 2
         _become(core.other_voters, {*self.voters})
         _become(core.joining_members, {*others} - {*self.voters})
@@ -69,8 +70,9 @@ class Quorum:
             return self._core.last_index
         match = self._core.match_index
         matched = sorted([match[node] for node in self.voters])
-        # ``matched`` is sorted in ascending order, so at least ``_needed`` other voters
-        # have reached the returned index.
+        # We need ``_needed`` other voters for a majority. ``matched`` is in ascending
+        # order, so its last ``_needed`` voters have all reached the index that we
+        # return.
         return matched[-self._needed]
 
     def heard_s(self) -> float:

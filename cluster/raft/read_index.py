@@ -54,9 +54,10 @@ class ReadIndex:
         knows_its_votes: Callable[[], bool],
         first_number: int,
     ) -> None:
-        """Query numbers count up from ``first_number``, which must be random.
+        """``first_number`` is where the numbers of our queries start.
 
-        That way we ignore late answers to queries from before our last restart.
+        It must be random, so that our numbers differ from those before our last
+        restart. A late answer to a query from before the restart is then ignored.
         """
         self._core = core
         self._lists = lists
@@ -95,13 +96,21 @@ class ReadIndex:
         return answer
 
     def on_query(self, peer: str, query: ReadQuery) -> None:
-        """Answer with our current term and, if we lead, with the commit index."""
+        """Answer a peer that is confirming a linearizable read.
+
+        The answer has our term and the version (epoch) of our member list. A leader
+        also sends its commit index, if that is valid for a read.
+        """
         if self._counts():
             term, epoch = self._core.term, self._lists.present.epoch
             self._send(peer, ReadAnswer(query.number, term, epoch, self._own_index()))
 
     def on_answer(self, peer: str, answer: ReadAnswer) -> None:
-        """Count a voter that agrees on the term and on the members."""
+        """Count a voter's answer as a confirmation of one of our reads.
+
+        The answer counts only if the voter has the same term and the same version
+        (epoch) of the member list as we had when we asked.
+        """
         found = self._rounds.get(answer.number)
         if found is None or found.answer.done() or peer not in found.asked:
             return

@@ -206,9 +206,12 @@ def identity_for(
 ) -> Identity:
     """Return the identity with which this replica starts. Raises StartRefused.
 
-    If the replica belongs to a cluster, that is the ``recorded`` identity. Otherwise,
-    if a backup was restored here (see `offline`), the replica is the first member of
-    the restored cluster. Otherwise its identity has no cluster.
+    The first of these cases applies:
+
+    1. The ``recorded`` identity from the disk belongs to a cluster. It is returned.
+    2. A backup was restored into this directory (see `offline`). The replica becomes
+       the first member of the restored cluster.
+    3. The replica gets an identity without a cluster.
     """
     members = tuple(sorted(config.members))
     if recorded is None or recorded.standing is Standing.EMPTY:
@@ -228,18 +231,20 @@ def identity_for(
 def check_peer_list(
     config: ClusterConfig, recorded: Members, remembered: Collection[str] = ()
 ) -> None:
-    """Raise StartRefused if this replica may never find the other voters.
+    """Raise StartRefused if the settings lack the addresses of too many voters.
 
-    The log decides which replicas are members; the settings only say where they are.
-    The start is refused if the settings omit two or more voters. The replica might then
-    never reach a majority, or the settings may belong to another cluster. It is not an
+    The log decides which replicas are members; the settings only say where they are. If
+    the settings omit two or more voters, the replica might never reach a majority, or
+    the settings may belong to another cluster. So the start is refused. It is not an
     error if the settings also name future or former members.
 
-    ``remembered`` names the members whose addresses are saved on disk. If one of them
-    is a voter, the start is allowed despite the omissions, because that voter's hello
-    says where the other voters are. We cannot demand a saved address for every voter:
-    some may have joined while this replica was partitioned. Saved addresses do not help
-    if the settings name no peers at all, since the replica then opens no Raft port.
+    There is one exception. ``remembered`` names the members whose addresses are saved
+    on our disk. If one of them is a voter, the replica may start, because that voter's
+    hello will say where the other voters are. We cannot demand a saved address for
+    every voter: some may have joined while this replica was partitioned.
+
+    The exception does not apply if the settings name no peers at all. The replica then
+    opens no Raft port, so saved addresses would not help.
     """
     if config.peers and any(voter in remembered for voter in recorded.voters):
         return

@@ -48,10 +48,11 @@ class Removal:
 
     @property
     def is_removed(self) -> bool:
-        """True from the moment at which this replica learns of its removal.
+        """True if our own log or a peer says that this replica was removed.
 
-        The peer that reported the removal may not know yet that this replica was added
-        again. So a later message from a leader cancels the removal.
+        A peer can be wrong: this replica may have been added again, and the peer may
+        not know it yet. So a peer's report stops counting if a leader contacts us after
+        it.
         """
         if not self._is_listed():
             return True

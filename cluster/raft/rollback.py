@@ -4,40 +4,44 @@
     behind --a member of every majority has sent its term--> following
     following --has caught up with a leader, and our log is as long again--> member
 
-Such a disk lacks entries that its replica has acknowledged, and votes that it has cast.
-The replica could therefore be part of a majority that lacks acknowledged writes. In
-their hellos, its peers tell it how far its log once reached (its high-water mark, see
-`high_water`). The replica cannot be part of a majority before it has received such a
-hello, so it need not store the states above on disk.
+A restored disk lacks entries that its replica has acknowledged, and votes that it has
+cast. If the replica just carried on, it could help to form a majority that lacks
+acknowledged writes.
+
+The replica learns of the loss from its peers. Their hellos say how far its log once
+reached (its high-water mark, see `high_water`). The replica cannot be part of a
+majority before it has received such a hello. So it notices the loss again after each
+start, and need not store the states above on disk.
 
 1. A replica that is behind takes no part in Raft. It first waits until
-   ``vote_counts_s`` after its start, and then collects the terms of at least one member
-   of every majority. It adopts the newest of these terms, and acts as if it had already
-   voted in that term. As a result, it never follows a leader that it once helped to
-   replace, and never votes twice. (Rules 3 and 4 in `founding` do the same for an empty
-   disk.)
+   ``vote_counts_s`` have passed since its start. It then collects the terms of its
+   peers, until every majority includes a peer that has sent its term. It adopts the
+   newest of these terms, and acts as if it had already voted in that term. As a result,
+   it never follows a leader that it once helped to replace, and never votes twice.
+   (Rules 3 and 4 in `founding` do the same for an empty disk.)
 2. The replica then follows a leader, but neither votes nor campaigns until it has
-   caught up. The other replicas can form a majority without it only if one of their
-   logs has all acknowledged writes.
+   caught up. So an election needs a majority that does not include this replica. Such a
+   majority forms only if one of its logs has all acknowledged writes.
 3. There is one exception to rule 2. The replica may vote or campaign if all other
-   voters are connected, and no log is newer than the candidate's. Then no entry is lost
-   that still exists on any disk. This lets a cluster in which most disks were restored
-   recover by itself, with the newest log.
+   voters are connected, and no log is newer than the candidate's. Such an election
+   loses no entry that still exists on any disk. So even if most disks were restored,
+   the cluster can recover by itself, with the newest log.
 4. Two restored replicas that start together could elect a leader before the third
    replica has told them how far their logs once reached. So a replica that has just
-   started takes no part in elections until it has a hello from every member, or
+   started takes no part in elections until it has a hello from every other voter, or
    GREETING_TIMEOUTS election timeouts have passed.
-5. If a peer's hello says that an entry is committed, no replica votes for a candidate
-   that lacks this entry. Without restored disks a majority has that entry, so this rule
-   costs nothing. With restored disks, it protects entries that the high-water marks do
-   not cover.
+5. If a peer's hello says that an entry is committed, a replica votes for no candidate
+   that lacks this entry. If no disk was restored, this rule costs nothing, because a
+   majority has the entry anyway. If disks were restored, the rule protects entries that
+   the high-water marks do not cover.
 6. Once a replica has caught up after its start, it has the same log as a majority. It
-   ignores high-water marks from then on. If its log was once longer, the cluster has
-   two conflicting histories (see `history`).
-7. A leader steps down if a peer has more entries of the leader's own term. This means
-   that a restored majority has elected this leader for a term that already had a
-   leader. Nothing was written since that election; otherwise `history` would have
-   refused the peer. So the peer's log may safely replace the leader's.
+   ignores high-water marks from then on. If a mark says that its log was once longer,
+   the cluster has two conflicting histories, which `history` deals with.
+7. A leader steps down if a peer has more entries of the leader's own term than the
+   leader has. This happens if a majority of restored replicas has elected this leader
+   for a term that already had a leader. The peer's log may then safely replace the
+   leader's, because nothing was written since that election. (If something had been
+   written, `history` would have refused the peer.)
 
 High-water marks lag by up to a second. So it is possible that only the leader knows
 what a follower acknowledged in the last second before its disk was lost.
@@ -84,9 +88,9 @@ class Rollback:
         # How far our log once reached, according to the peers. None unless our disk has
         # lost part of that log.
         self._lost: HighWater | None = None
-        # Maps each peer to its Raft term, if the peer reported that term after we
-        # noticed our disk's data loss. We follow no leader until every possible
-        # majority includes one of the peers in this dict.
+        # The Raft term that each peer has reported since we noticed that our disk lost
+        # data. We follow no leader until we have heard from enough peers: however a
+        # majority is formed, it must include one of them.
         self._terms: dict[str, int] = {}
         self._is_following = False
         # Term and index of the newest entry that is known to be committed.
@@ -103,8 +107,9 @@ class Rollback:
     def is_deaf(self) -> bool:
         """True while this replica has lost data, and may not follow a leader yet.
 
-        It must first learn the current term of at least one peer in every possible
-        majority (rule 1 at the top of this file).
+        The replica must first learn the current terms of enough peers. However a
+        majority is formed, it must include one of those peers (rule 1 at the top of
+        this file).
         """
         return self._lost is not None and not self._is_following
 
@@ -136,7 +141,9 @@ class Rollback:
     def compared(self, peer: str, theirs: HighWater) -> None:
         """As leader, step down if the peer has more entries of our term than we do.
 
-        Call this only for a peer whose log does not contradict ours.
+        That can happen if restored replicas have elected us for a term that already had
+        a leader (rule 7 at the top of this file). Call this only for a peer whose log
+        does not contradict ours.
         """
         core, ours = self._core, self._journal.reaches
         if core.is_leader and theirs.last_term == core.term and theirs.end > ours.end:

@@ -32,7 +32,11 @@ AGAIN_AFTER_S = 300.0
 
 
 class SlowLeader:
-    """Compares the duration of each leader sync with the followers' ack times."""
+    """Detects that the leader's disk is much slower than its followers' disks.
+
+    After a sync on the leader, it checks how much earlier the followers acknowledged
+    the same entries.
+    """
 
     def __init__(
         self,
@@ -71,13 +75,18 @@ class SlowLeader:
         self._again_from_s = now_s + AGAIN_AFTER_S
         fields: dict[str, object] = {"sync_ms": round(took_s * 1000)}
         self._report("this disk is slow, so the leader hands over", fields)
-        # Pause new entries, since a successor needs our whole log. Under load, no
-        # follower would otherwise ever acknowledge our newest entry.
+        # Stop appending entries for a moment, because a follower can take over only if
+        # it has our whole log. Under load, new entries would keep coming, and no
+        # follower would ever have acknowledged the newest one.
         self._core.hold_proposals(2 * self._writer.expected_s())
         self._leave(successors)
 
     def _faster_majority(self, now_s: float, took_s: float) -> tuple[str, ...]:
-        """Return the voters with much faster disks if they are a majority, or ()."""
+        """Return the voters whose disks were much faster than ours in the last sync.
+
+        Returns an empty tuple unless our sync was slow, and those voters form a
+        majority without us.
+        """
         if took_s <= SLOW_SYNC_S or not self._core.is_leader:
             return ()
         voters = self._core.quorum.voters

@@ -89,9 +89,10 @@ class SnapshotReceiver:
                 self._ack(peer, SnapshotAck(offer.index, 0, finished=False))
                 return
             if (transfer.peer, transfer.offer.index) == (peer, offer.index):
-                # Drop the old transfer without an ack. Both transfers have the same
-                # index, so the sender would take a "finished" ack as the end of the new
-                # one.
+                # The same peer has made a new offer with the same index. Drop the old
+                # transfer, but do not send the usual "finished" ack for it. An ack
+                # names its transfer only by the index, so the peer would think that the
+                # new transfer has finished.
                 self._drop(transfer)
             else:
                 self._abandon(transfer)
@@ -143,15 +144,16 @@ class SnapshotReceiver:
             )
 
     def installed(self) -> None:
-        """The received snapshot has replaced the state."""
+        """End the transfer. Call this once the snapshot has replaced the state."""
         transfer, self._transfer = self._transfer, None
         if transfer is not None:
             self._answer_finished(transfer)
 
     def _answer_finished(self, transfer: _Transfer) -> None:
-        """Tell each leader that offered a snapshot to continue with appends.
+        """Send a "finished" ack for this transfer, and for offers that came meanwhile.
 
-        If we still lack entries, the leader offers a snapshot again.
+        The ack tells a leader to go back to sending appends. If we still lack entries,
+        that leader offers a snapshot again.
         """
         offers = {(transfer.peer, transfer.offer.index), *self._also_offered}
         self._also_offered.clear()

@@ -65,10 +65,11 @@ class SnapshotSender:
         return True
 
     def indexes(self, peer: str) -> list[int]:
-        """Return the snapshot indexes from which ``peer`` may continue with the log.
+        """Return the indexes of the snapshots that ``peer`` may end up installing.
 
-        These belong to the last snapshot that the peer accepted, and to the snapshot
-        now on offer. The two differ if installing a snapshot takes longer than
+        The peer will need the log entries after the snapshot that it installs. There
+        are up to two candidates: the last snapshot that the peer accepted, and the one
+        that we are offering now. They differ if installing a snapshot takes longer than
         SILENCE_S.
         """
         offered = [self._active[peer].index] if peer in self._active else []

@@ -53,11 +53,12 @@ class RaftTransport(Transport):
         self.nodes = library.Nodes({peer: NodeId(peer) for peer in peers})
         # When the last append from a leader arrived, on the library's clock.
         self.last_append_s: float | None = None
-        # When we last received an append whose commit index was within our log. At that
-        # time, our log had every entry that the leader had reported as committed.
+        # The last time at which we knew that our log had all committed entries. We know
+        # that whenever an append arrives whose commit index is not beyond the end of
+        # our log.
         self.complete_s: float | None = None
-        # The term and commit index from one append: the first that came from the latest
-        # leader and matched our log.
+        # The (term, commit index) of the first append from the latest leader that
+        # matched our log. `leader_contact` uses it to tell whether we have caught up.
         self.first_match: tuple[int, int] = (0, 0)
         # The commit index in the last append that we received from a leader.
         self.leader_commit = 0
@@ -70,8 +71,8 @@ class RaftTransport(Transport):
         self._appends = appends
         self._request_base = request_base
         self._held_acks: dict[str, Ack] = {}
-        # Maps each follower to the time at which its ack in ``_held_acks`` arrived. An
-        # ack stays there until the acknowledged entries are synced to our own disk,
+        # When each ack in ``_held_acks`` arrived, by follower. A leader holds back a
+        # follower's ack until it has synced the acknowledged entries to its own disk,
         # too.
         self._held_since_s: dict[str, float] = {}
         self._recent_acks = RecentAcks()
@@ -94,9 +95,10 @@ class RaftTransport(Transport):
             if self._recent_acks.is_repeated(peer, out, now_s=now_s, quiet_s=quiet_s):
                 return True
         elif kind == "apply_command":
-            # The library numbers forwarded requests from 1 after each start, so a late
-            # answer to our former process could complete a new request (defect P5).
-            # Adding the random ``_request_base`` below prevents that.
+            # After each start, the library numbers its forwarded requests from 1 again.
+            # A late answer to a request from before our restart could then be mistaken
+            # for the answer to a new request (defect P5). To prevent that, we add the
+            # random ``_request_base`` to each number.
             request_id = message["request_id"]
             if node not in self.core.connected_members:
                 self.core.refuse_forward(request_id)
@@ -128,17 +130,18 @@ class RaftTransport(Transport):
         )
 
     def on_vote_request(self, term: int) -> None:
-        """Start the time limit for votes, as our vote request is now being sent.
+        """Note that our vote request is being sent now.
 
-        The disk sync before the request does not count against that limit.
+        Votes count only if they arrive within ``Timing.vote_counts_s`` from this
+        moment. So the disk sync that preceded the request does not use up that time.
         """
         self._votes.asked(term, now_s=library.now_s())
 
     def synced_before(self, at_s: float) -> set[str]:
-        """Return the followers that had acknowledged our new entries by ``at_s``.
+        """Return the followers that stored the entries of our last sync early.
 
-        These are the entries that we have just synced to our own disk. Call this after
-        that sync, and before ``on_synced``.
+        A follower is included if its ack for those entries had arrived by ``at_s``.
+        Call this right after the sync of our own disk, and before ``on_synced``.
         """
         return {
             peer
@@ -148,7 +151,11 @@ class RaftTransport(Transport):
         }
 
     def on_synced(self) -> None:
-        """After a sync, count the acks that waited for our own disk."""
+        """After a disk sync, process the followers' acks that we were holding back.
+
+        An ack is held back until the entries that it acknowledges are on our own disk,
+        too.
+        """
         durable = self._journal.durable_index
         for peer, ack in list(self._held_acks.items()):
             if ack.next_index - 1 <= durable:
@@ -176,7 +183,9 @@ class RaftTransport(Transport):
             match = self._matching(prev, entries)
             if match == prev + len(entries):
                 self._deliver_known(peer, message, match)
-            else:  # New or conflicting entries begin after ``match``.
+            # Our log has this append's entries only up to the index ``match``. Pass on
+            # just the remaining entries, which are new or conflict with ours.
+            else:
                 term = self._journal.term_at(match)
                 new = entries[match - prev :]
                 self._deliver(peer, message, match, term, new, message.commit_index)
@@ -189,10 +198,13 @@ class RaftTransport(Transport):
             self.first_match = (message.term, message.commit_index)
 
     def _deliver_known(self, peer: str, message: Append, match: int) -> None:
-        # Our log already has all entries of this message. The library would truncate
-        # the log after the message's last entry, although we may have acknowledged
-        # later entries (defect P2). So keep our whole log, but acknowledge and commit
-        # only up to the message's last entry.
+        # Handle an append whose entries are all in our log already.
+        #
+        # The library would cut off our log after the append's last entry, although we
+        # may have acknowledged later entries (defect P2). So we give the library an
+        # empty append at the end of our log instead, which cuts off nothing. But we
+        # acknowledge and commit only up to ``match``, the last entry of the real
+        # append.
         last = self._journal.last_index
         commit_index = min(message.commit_index, match)
         self._ack_instead = match + 1
@@ -237,7 +249,10 @@ class RaftTransport(Transport):
         self._onMessageReceived(self.nodes[peer], {"type": kind, **fields})
 
     def on_ack(self, peer: str, ack: Ack) -> None:
-        """Handle a follower's answer to an append; only the current term counts."""
+        """As leader, handle a follower's answer to an append.
+
+        An answer from another term than our current one is ignored.
+        """
         core, node = self.core, self.nodes[peer]
         if (
             ack.term != core.term
@@ -251,9 +266,10 @@ class RaftTransport(Transport):
         reset, success = ack.reset, ack.success
         if reset:
             if ack.seq <= self._rewound_at.get(peer, 0):
-                # This rejection is outdated: after sending the rejected append, we have
-                # already moved the next index back. Moving it back again could keep the
-                # follower from ever catching up (defect P4).
+                # The follower has rejected an append, which normally makes us go back
+                # and resend earlier entries. But we have already gone back since we
+                # sent that append, so ignore the rejection. Going back again could keep
+                # the follower from ever catching up (defect P4).
                 reset = False
             else:
                 self._rewound_at[peer] = self._appends.seq
@@ -262,8 +278,9 @@ class RaftTransport(Transport):
             self._appends.answered(peer, ack.next_index)
         if success and not reset and ack.next_index - 1 > self._journal.durable_index:
             self._hold(peer, ack)
-            # Until we have synced these entries ourselves, the ack only shows that the
-            # peer is alive.
+            # The acknowledged entries are not on our own disk yet, so the ack must not
+            # count towards a commit. For now, let the library learn only that the peer
+            # is alive. ``on_synced`` passes the ack on again later.
             success = False
         next_index = core.next_index
         before = next_index[node]
@@ -275,8 +292,9 @@ class RaftTransport(Transport):
             success=success,
         )
         if success and next_index[node] < before:
-            # The library moves the next index back at each ack (defect P7). Undo that,
-            # so that entries in flight are not sent again.
+            # At each ack, the library goes back to sending from just after the
+            # acknowledged entry (defect P7). Undo that, or the later entries that are
+            # still in transit would be sent again.
             next_index[node] = before
         core.continue_sending(peer)
 
@@ -296,9 +314,10 @@ class RaftTransport(Transport):
         node, core = self.nodes[peer], self.core
         if node in core.match_index:
             core.match_index[node] = 0
-            # Start at the end of our log, so that the peer's next ack says which
-            # entries it lacks. If we guessed, we might send megabytes of entries that
-            # the peer cannot use, and so block a slow connection.
+            # We no longer know where the peer's log ends. So continue sending from the
+            # end of our own log, and let the peer's next ack tell us which entries it
+            # lacks. If we guessed an earlier index, we might block a slow connection
+            # with megabytes of entries that the peer cannot use.
             core.next_index[node] = self._journal.last_index + 1
 
     def on_vote(self, peer: str, vote: Vote) -> None:
@@ -341,9 +360,10 @@ class RaftTransport(Transport):
         )
 
     def on_forward_answer(self, peer: str, answer: ForwardAnswer) -> None:
-        """Pass the leader's answer to a forwarded proposal on to the library.
+        """Handle the leader's answer to a proposal that we have forwarded to it.
 
-        An answer to a request from before our last restart is dropped (defect P5).
+        The answer is passed on to the library, unless it belongs to a request from
+        before our last restart (defect P5).
         """
         counter = answer.request_id - self._request_base
         if not 0 < counter <= self.core.last_request_id:

@@ -236,9 +236,10 @@ class IndexQuery(Message, frozen=True, gc=False, tag=20):
 
 
 class IndexAnswer(Message, frozen=True, gc=False, tag=21):
-    """Answers `IndexQuery` with an index from the leader's log.
+    """The leader's answer to an `IndexQuery`.
 
-    ``index`` covers all writes that were acknowledged before the query.
+    ``index`` is a position in the leader's log. Every write that was acknowledged
+    before the query is at or before that index.
     """
 
     number: Count
@@ -255,9 +256,11 @@ class ReadQuery(Message, frozen=True, gc=False, tag=22):
 
 
 class ReadAnswer(Message, frozen=True, gc=False, tag=23):
-    """Answers `ReadQuery` with the sender's term and the epoch of its member list.
+    """A voter's answer to a `ReadQuery`.
 
-    ``index`` is the commit index if the sender is the leader, and 0 otherwise.
+    ``term`` is the voter's current term, and ``epoch`` is the version number of its
+    member list. ``index`` is the commit index if the voter is the leader, and 0
+    otherwise.
     """
 
     number: Count

@@ -57,9 +57,10 @@ MAX_WRITES = 16
 # A read replica is disconnected if it processes no data for this long. Snapshots are
 # sent one at a time, so a stuck read replica could otherwise block the others.
 STUCK_S = 30.0
-# A read replica that was silent for SILENT_S before its connection ended may be
-# partitioned rather than stopped, and may still serve clients. So for MISSED_S,
-# `Replica.ask` keeps listing it among the replicas that did not answer.
+# If a read replica was silent for SILENT_S before its connection ended, it may not have
+# stopped. It may be partitioned from us, and still serve clients. So we remember it for
+# MISSED_S. During that time, `Replica.ask` lists it among the replicas that did not
+# answer.
 SILENT_S, MISSED_S = 2.0, 600.0
 
 
@@ -112,10 +113,13 @@ class _Reader:
 
 
 class Feed:
-    """Handles read replicas' connection events; passes other events to Raft.
+    """Serves the read replicas that are connected to this member.
 
-    Invariant: while any read replica is connected, the backlog gets every entry that
-    the ledger applies.
+    The events of all connections arrive here. This class handles those of read
+    replicas, and passes those of other members on to Raft.
+
+    Invariant: while any read replica is connected, every entry that the ledger applies
+    is also added to the backlog, from which we send entries to the read replicas.
     """
 
     def __init__(
@@ -144,8 +148,9 @@ class Feed:
         self._missed: dict[str, float] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._sending_snapshot = asyncio.Lock()
-        # (time, peer) of the latest write from a read replica: when it was or will be
-        # proposed, and which read replica sent it. See PACE_S.
+        # The latest write from a read replica, as (time at which we propose it, read
+        # replica that sent it). The time is in the future while we delay that write
+        # (see PACE_S).
         self._released: tuple[float, str] = (0.0, "")
         self._questions = Questions(
             "", self._send, first_number=0, report=surroundings.report
@@ -185,7 +190,11 @@ class Feed:
         )
 
     def names(self) -> tuple[str, ...]:
-        """Return the read replicas that are connected, or have lately fallen silent."""
+        """Return the names of the read replicas that may be serving clients.
+
+        These are the connected ones, and those that recently went silent and then
+        disconnected (see MISSED_S).
+        """
         now_s = self._loop.time()
         self._missed = {p: at_s for p, at_s in self._missed.items() if at_s > now_s}
         return tuple(sorted(map(_name_of, {*self._readers, *self._missed})))
@@ -344,8 +353,9 @@ class Feed:
             deadline_s = self._loop.time() + SILENT_S
             if await self._member.catch_up(deadline_s=deadline_s) is not None:
                 # We now have all acknowledged writes. If the read replica is still
-                # ahead of us, the cluster has lost entries that the read replica has
-                # applied.
+                # ahead of us, it has applied entries that the cluster has lost. Start
+                # from our own last entry anyway. The read replica will notice the
+                # mismatch, and start over.
                 index = min(index, backlog.last)
             else:
                 await asyncio.sleep(SILENT_S / 20)

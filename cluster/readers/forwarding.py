@@ -2,10 +2,10 @@
 
 The callers get their results once the batch is applied on the read replica.
 
-The ledger keeps no batch numbers for read replicas, whose names change often. It could
-not detect a duplicate batch, so each batch is sent at most once (invariant I6 in
-docs/internals/architecture.md). Only the commands of a refused batch are sent again, in
-a new batch.
+Each batch is sent at most once, because the ledger could not detect a duplicate
+(invariant I6 in docs/internals/architecture.md). The ledger remembers the batch numbers
+of members, but not those of read replicas, since their names change often. If a batch
+is refused, its commands are sent again in a new batch. That is the only retry.
 """
 
 import asyncio
@@ -29,7 +29,11 @@ _batches = msgspec.msgpack.Decoder(Batch)
 
 
 class _PartOfEntry(BatchResult, frozen=True, gc=False):
-    """The result of our commands. They begin at ``offset`` in the feeder's batch."""
+    """The result of this read replica's commands within a larger log entry.
+
+    The feeder may put other commands into the same entry. ``offset`` says how many of
+    them come before ours.
+    """
 
     offset: int
 
@@ -64,8 +68,8 @@ class Forwarding:
             b"",
             self._submit,
             timing=replace(config.timing, attempt_s=NEVER_S),
-            # The feeder proposes our batch as one group of commands, so the size limit
-            # of a group applies.
+            # The feeder passes our whole batch to ``propose_all``, which accepts at
+            # most ``command_bytes`` in total. So our batches get that size limit.
             limits=replace(config.limits, entry_bytes=config.limits.command_bytes),
             schema=lambda: ledger.min_schema,
             may_be_large=config.may_be_large,

@@ -26,14 +26,18 @@ from cluster.ports import Worker
 from cluster.raft.recovery import RESTORE_SLICE_S, restore_in_slices
 from cluster.readers.messages import Entries, Piece, Status
 
-# Each status from the feeder names a log index, and waits in a queue until we have
-# applied that index. This is the size limit of that queue. When the queue is full, a
-# new status replaces the newest queued status.
+# The most status messages from the feeder that we keep. A status contains a log index,
+# and we keep it until we have applied the log up to that index. At the limit, a new
+# status replaces the newest one that we have kept.
 MAX_AWAITED = 1_024
 
 
 class OtherHistory(Exception):
-    """The feeder's log does not continue this read replica's state."""
+    """The feeder's entries do not fit the state that this read replica has.
+
+    Either they do not start right after our last applied entry, or our CRC differs from
+    the feeder's after we have applied them.
+    """
 
 
 class Intake:
@@ -56,16 +60,18 @@ class Intake:
         # unprocessed data.
         self._inbox: asyncio.Queue[tuple[Piece | Entries, int]] = asyncio.Queue()
         self._chunks: deque[bytes] = deque()
-        # The feeder's status messages whose log index we have not applied yet. Each
-        # item is (the feeder's applied index, time of our poll, the feeder's lag).
+        # The feeder's status messages that we keep until we have applied as much of the
+        # log as the feeder had. Each item is (the feeder's applied index, time of our
+        # poll, the feeder's lag).
         self._awaited: deque[tuple[int, float, float]] = deque()
         self.subscription = self.taken_bytes = 0
         # True once a CRC comparison has shown that the present feeder has the same
         # history as this read replica.
         self.is_confirmed = False
         self.has_state = self.caught_up = self.is_restoring = False
-        # ``heard_s`` is when our feeder last had contact with its leader. Our state has
-        # all writes that were acknowledged before ``complete_s``.
+        # Two points in time. ``heard_s`` is when our feeder last had contact with its
+        # leader. ``complete_s`` says how fresh our state is: it has all writes that
+        # were acknowledged before that time.
         self.heard_s = self.complete_s = -inf
         self.snapshots = self.comparisons = 0
 

@@ -63,7 +63,8 @@ class Poll(Message, frozen=True, gc=False, tag=1):
 class Status(Message, frozen=True, gc=False, tag=2):
     """A member's answer to a `Poll`.
 
-    ``lag_s`` is the member's exact lag, whereas ``view.lag_s`` is 0 for a small lag.
+    ``lag_s`` is exactly how far the member is behind the leader. It is sent separately
+    because the status in ``view`` shows a small lag as 0.
     """
 
     sent_s: float
@@ -101,9 +102,10 @@ class Entries(Message, frozen=True, gc=False, tag=5):
 
 
 class Write(Message, frozen=True, gc=False, tag=6):
-    """Commands for the member to propose in one log entry.
+    """Asks a member to propose these commands together, in one log entry.
 
-    A write without commands is a barrier.
+    If ``commands`` is empty, the member just waits until a new log entry has been
+    applied (a barrier).
     """
 
     number: Count

@@ -54,10 +54,10 @@ from cluster.waiters import IndexWaiters
 
 # The intervals between polls of the feeder, and between polls of the other members.
 TICK_S, KEEP_ALIVE_S = 0.1, 1.0
-# A write that was sent to a former feeder may still await its answer. The write is
-# given up after this many ticks in a row in which the former feeder was silent or
-# stale, and the present feeder was up to date. Otherwise the write would block all
-# later writes until its deadline.
+# After we switch feeders, a write may still await the answer of the former feeder. Such
+# a write blocks all later writes, possibly until its deadline. So we give it up if the
+# former feeder is silent or out of date, while the present feeder is up to date, for
+# this many ticks (TICK_S) in a row.
 GIVE_UP_TICKS = 20
 # A read replica discards its state and follows another cluster if, for this long, all
 # members that have a leader belong to that other cluster. This happens after a restore
@@ -173,8 +173,8 @@ class Reader:
         self._choose()
 
     def on_frame(self, peer: str, frame: bytes) -> None:
-        # Any frame shows that the member is alive. On a slow connection, the member's
-        # answer to a poll may be queued behind many entries.
+        # Count any frame as a sign that the member is alive, and not just its answer to
+        # a poll. On a slow connection, that answer may be queued behind many entries.
         self._sources[peer].unanswered = 0
         match message := messages.decode(messages.to_reader, frame):
             case Entries() | Piece():
@@ -245,8 +245,9 @@ class Reader:
 
         This finds members that have moved while DNS still has their former addresses.
         """
-        # Each new address (hint) resets the dialler's backoff. Limit the rate, so that
-        # a wrong address is not dialled after every poll.
+        # Take addresses from this source at most once per KEEP_ALIVE_S. Each new
+        # address resets the backoff between connection attempts, so a wrong address
+        # would otherwise be dialled after every poll.
         if status.sent_s - source.hinted_s < KEEP_ALIVE_S:
             return
         source.hinted_s = status.sent_s
@@ -288,10 +289,11 @@ class Reader:
         return self._cluster_id in ("", view.cluster_id)
 
     def _watch_lag(self, now_s: float) -> None:
-        """Update ``_is_lagging``.
+        """Update ``_is_lagging``, which says that we are far behind the leader.
 
-        Like a member, a read replica does not begin to count as lagging while the
-        leader is silent. If it was lagging before, it stays so.
+        As on a member, the flag is set only while the leader is being heard from, in
+        our case by the feeder. If the leader goes silent while the flag is set, the
+        flag stays set.
         """
         lag_s, timing = now_s - self._intake.complete_s, self._config.timing
         if lag_s <= timing.near_s:
@@ -447,8 +449,9 @@ class Reader:
             asking = view.feeder, messages.RELAY, messages.encode(relay)
             return await self._questions.ask(*asking, deadline_s) or None
 
-        # ``readers_of`` uses the members' health reports, which a stale status lacks.
-        # So add the read replicas that the status itself lists.
+        # ``readers_of`` finds the read replicas in the members' health reports. But if
+        # our status is stale, it no longer includes those reports. So also ask the read
+        # replicas in ``view.readers``.
         names = sorted(direct | readers_of(view) | {r.node_id for r in view.readers})
         return dict(zip(names, await asyncio.gather(*map(ask, names)), strict=True))
 
@@ -470,14 +473,16 @@ class Reader:
             index, deadline_s
         )
 
-    # A read replica has no disk to wait for. After a restart it loads a new snapshot,
-    # so it cannot fall back to an older stored state.
+    # On a member, ``wait_stored`` also waits until the entry is on its disk. A read
+    # replica has no disk to wait for. After a restart it loads a new snapshot, and so
+    # cannot come back with an older state from a disk.
     wait_stored = wait_applied
 
     def may_apply(self, part: bytes) -> bool:
-        """True if an entry that is not applied yet may contain the bytes ``part``.
+        """True if a log entry that is not applied yet may contain the bytes ``part``.
 
-        A read replica has no log to search, so it returns True until it has caught up.
+        A member searches its log for these bytes, but a read replica has no log. So the
+        result is True until this read replica has caught up, and False after that.
         """
         return not self._intake.caught_up
 
@@ -581,9 +586,10 @@ class Reader:
 
 
 def _aged(told: MemberView, silent_s: float) -> MemberView:
-    """Adjust a replica's status for its age: the feeder sent it ``silent_s`` ago.
+    """Return the status of another replica, adjusted for how old that status is.
 
-    If that is too long ago, the replica is shown as disconnected.
+    ``told`` is the status as the feeder sent it, ``silent_s`` ago. If that is longer
+    ago than LEADER_SILENT_S, the other replica is shown as disconnected.
     """
     if silent_s <= LEADER_SILENT_S:
         return told
