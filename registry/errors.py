@@ -104,7 +104,8 @@ class RegistryError(Exception):
     status = 500
     code = "internal_error"
     title = "The registry had an internal error"
-    # For the audit log: the name of a client that authenticated but was not admitted.
+    # The client's name, for the audit log. It is set if the client was identified, but
+    # its token was refused anyway, for example because it has expired.
     client = ""
     retry_safe = False
     retry_after_s: int | None = None
@@ -159,9 +160,9 @@ class AddressDenied(BadRequest):
 
 
 class NotOffered(BadRequest):
-    """The request is a write that needs a feature of another protocol.
+    """The request is a write that uses a feature that the registry does not offer.
 
-    The registry does not offer that feature.
+    The feature belongs to another product's API, such as Consul's.
     """
 
     code = "not_offered"
@@ -228,7 +229,7 @@ class HeadTooLarge(BadRequest):
 
 
 class Unauthenticated(RegistryError):
-    """Every request needs a token or a certificate."""
+    """The request has no valid token or certificate, but every request needs one."""
 
     status = 401
 
@@ -442,7 +443,11 @@ class UnknownTokenName(RegistryError):
 
 
 class TokenConflict(RegistryError):
-    """The name, secret or certificate is taken, or the name is ambiguous."""
+    """A request to add or change a token conflicts with the stored tokens.
+
+    For example, the token's name, secret or certificate is already in use. Or the
+    request gives a name that fits several different entries.
+    """
 
     status = 409
     code = "token_conflict"
@@ -451,7 +456,11 @@ class TokenConflict(RegistryError):
 
 
 class TokensNotReady(RegistryError):
-    """A member or its tokens file is not ready; ``detail`` has the remedy."""
+    """The cluster is not ready to store tokens.
+
+    A member, or a member's tokens file, does not meet the requirements yet. ``detail``
+    says what to do.
+    """
 
     status = 409
     code = "tokens_not_ready"
@@ -484,7 +493,10 @@ class LockHeld(RegistryError):
 
 
 class LockDelayed(RegistryError):
-    """The lock is free, but the TTL of its former holder has not expired yet."""
+    """Nobody holds the lock, but it cannot be granted yet.
+
+    The former holder may still be at work until its TTL has expired.
+    """
 
     status = 409
     code = "lock_delayed"
@@ -556,7 +568,10 @@ class NotDown(RegistryError):
 
 
 class BreakerChanged(RegistryError):
-    """The breaker or the registration changed in the meantime."""
+    """The breaker could not be set, because other writes kept interfering.
+
+    They changed the breaker, or the registration of its instance.
+    """
 
     status = 409
     code = "breaker_changed"
@@ -590,7 +605,10 @@ class PolicyChanged(RegistryError):
 
 
 class ExpectationChanged(RegistryError):
-    """The stored expectation does not match the request's ``was`` parameter."""
+    """A service's expected number of instances has changed since the client read it.
+
+    The client sends the value that it has read in the parameter ``was``.
+    """
 
     status = 412
     code = "expectation_changed"
@@ -736,8 +754,8 @@ class UpgradePending(NotReplicated):
 class MembersUnknown(NotReplicated):
     """A new cluster has not reached all of its members yet.
 
-    Until it has reached them all, the cluster refuses the commands that need a newer
-    schema.
+    Until then, it cannot know whether all members support a newer schema. So it refuses
+    the commands that need one.
     """
 
     code = "members_unknown"
@@ -825,7 +843,10 @@ class TooManyWatchers(RegistryError):
 
 
 class AskAnotherMember(RegistryError):
-    """A replica cannot confirm its own removal."""
+    """A replica was asked to remove itself from the cluster.
+
+    It could not confirm its own removal, so the request must go to another member.
+    """
 
     status = 503
     code = "ask_another_member"
@@ -852,7 +873,10 @@ class OutcomeUnknown(RegistryError):
 
 
 class InternalRefusal(RegistryError):
-    """The catalog's handler failed on every replica; nothing was changed."""
+    """A bug kept the catalog from applying a command; nothing was changed.
+
+    The code that applies the command has failed on every replica.
+    """
 
     code = "internal_refusal"
     title = "The catalog could not apply the write"

@@ -37,8 +37,8 @@ TOKENS_LOST = "tokens_lost"
 CODES = (NOT_OFFERED, ENDED_BY_OTHER, KEYS_UNKNOWN_TOKEN, KEYS_NEED_BACKUP, TOKENS_LOST)
 # A client remembers a previous cluster: see `new_cluster`.
 CLUSTER_REPLACED: Final = "cluster_replaced"
-# The subjects of a CLUSTER_REPLACED trouble. Each names the evidence that the client
-# knew another cluster.
+# The values of the field ``subject`` in a CLUSTER_REPLACED trouble. The value says what
+# revealed that the client knew another cluster: a heartbeat, a watch, or a token.
 HEARTBEAT = "heartbeat"
 WATCHER = "watcher"
 TOKEN = "token"
@@ -162,8 +162,12 @@ def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
 def _of_endings(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
     """Yield a finding if machines keep deregistering each other's services.
 
-    An operator's cleanup is not reported. An operator removes each registration only
-    once, and owns no registrations that other machines could remove in return.
+    A deregistration is reported if it has happened at least OFTEN times. It is also
+    reported if one of its two machines appears in both roles: the machine has removed
+    another machine's registration, and has had one of its own removed.
+
+    An operator who cleans up meets neither condition. The operator removes each
+    registration only once, and owns no registrations that others could remove.
     """
     both = {one.client for one in counts} & {one.owner for one in counts}
     found = [

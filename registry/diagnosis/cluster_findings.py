@@ -33,9 +33,10 @@ def cluster_findings(
         m for m in view.members if not rules.is_heard(m.connected, _ms(m.contact_age_s))
     ]
     heard = [member for member in view.members if member not in lost]
-    # These members are running, but refuse us because their history differs from ours.
-    # Do not give the advice for stopped replicas here, because following it could lose
-    # writes.
+    # ``apart`` holds the members that are running, but refuse to talk to this replica,
+    # because they have acknowledged different writes than this replica has. They must
+    # not get the usual advice for a stopped replica: an operator who followed that
+    # advice could lose writes.
     apart = [m for m in lost if m.trouble and rules.OTHER_HISTORY in m.trouble.codes]
     me = view.node_id
     # If this replica reports OTHER_HISTORY about itself, that finding already covers

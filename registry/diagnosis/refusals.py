@@ -30,7 +30,10 @@ MAX_REDACTED_CHARS = 2_000
 
 
 class Sent(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """A request's sender, and as much of its target as could be parsed."""
+    """Who sent a request, and which service, id and host the request was about.
+
+    The last three fields stay empty if they could not be read from the request.
+    """
 
     # The client's address, or the address of a proxy between the client and us.
     peer: str
@@ -139,7 +142,11 @@ class Refusals:
 
 
 def cut[E: msgspec.Struct](entry: E) -> E:
-    """Truncate all texts and hide secrets: a script may send a token as an id."""
+    """Return a copy of ``entry`` with its strings shortened and secrets hidden.
+
+    Any string field can contain a secret. For example, a script may send its token in
+    place of an id.
+    """
     texts = {
         field: redact(value[:MAX_REDACTED_CHARS])[:MAX_TEXT_CHARS]
         for field, value in msgspec.structs.asdict(entry).items()

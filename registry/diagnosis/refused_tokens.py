@@ -1,15 +1,19 @@
-"""Refusals of known tokens: those that were removed, or have expired.
+"""Counts the requests that were refused because their token is no longer valid.
 
-Clients with such a token keep running on cached instance lists, so nothing else shows
-the trouble until an instance moves. Each replica counts the refusals that it has sent,
-and the command line asks all replicas. Unknown tokens never get here, so an attacker
-cannot flood these tables.
+This covers tokens that were removed or have expired. A client with such a token keeps
+running on its cached instance lists, so nothing else shows the problem until an
+instance moves. Each replica counts the refusals that it has sent, and the command line
+asks all replicas. Unknown tokens are never counted here, so an attacker cannot flood
+these tables.
 
-The token of an account (a Kubernetes ServiceAccount, or another OIDC subject) is
-counted only if its signature was verified. A replica cannot always recognize such a
-token after the account's entry was removed. This limit applies if the entry was in the
-tokens file, or was the last entry for its issuer. A replica then recognizes the
-account's token only if the replica has accepted that token since it started.
+A client can also log in as an account (a Kubernetes ServiceAccount, or another OIDC
+subject), with a token that the account's issuer has signed. Such a token is counted
+only if its signature was verified.
+
+The counts can miss an account whose entry was removed, in two cases: the entry was in
+the tokens file, or it was the last entry for its issuer. In these cases, a replica
+recognizes the account's token only if the replica has accepted that token since it
+started.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -75,9 +79,9 @@ class TokenRefusals:
             self._heartbeats.put(key, (token, at_ms))
 
     def of_heartbeats(self, ids: Iterable[str], after_ms: int) -> FormerToken | None:
-        """Return the token of a refused heartbeat for any of these ids, or None.
+        """Find a refused heartbeat for one of ``ids``, and return its token.
 
-        Only refusals since ``after_ms`` count.
+        Only refusals at or after ``after_ms`` count. Returns None if there is none.
         """
         found = filter(None, (self._heartbeats.get(i[:MAX_ID_CHARS]) for i in ids))
         return next((token for token, at_ms in found if at_ms >= after_ms), None)

@@ -16,8 +16,9 @@ from registry.wire.findings import Finding
 OTHER_HISTORY = "other_history"
 LAGGING = "lagging"
 
-# Members report to each other every second. The console (page/cluster.js) and
-# deploy/prometheus/alerts.yaml also call a replica silent after this time.
+# A member counts as silent if it has sent no message for this long. Members normally
+# report to each other every second. The console (page/cluster.js) and
+# deploy/prometheus/alerts.yaml use the same limit.
 HEARD_WITHIN_MS = 5_000
 BEHIND_ENTRIES = 1_000
 MIB = 1024 * 1024
@@ -35,8 +36,9 @@ SUPERSEDED_BY = {
         {"inodes_low", "quota_low", "disk_full", "disk_read_only", "no_descriptors"}
     ),
     LAGGING: frozenset({"disk_full", "disk_hangs", "disk_read_only", "no_descriptors"}),
-    # After a refused login, hide logs_not_shipped. The advice for logs_not_shipped is
-    # to try a login, and another failed login could lock the account.
+    # If SAP HANA has refused the login for sending logs, hide logs_not_shipped. Its
+    # advice is to run a command that logs in again, and another failed login could lock
+    # the account.
     "logs_not_shipped": frozenset({"log_login_refused"}),
 }
 # The problem codes that already explain why a replica has not caught up.

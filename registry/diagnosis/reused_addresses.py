@@ -19,10 +19,12 @@ MAX_ADDRESSES, MAX_AT_EACH = 1_000, 8
 def reused_addresses(catalog: Catalog) -> Iterator[ReusedAddress]:
     """Yield instances whose address was later registered by another service.
 
-    Only instances that are listed and probed are yielded. An exclusive registration
-    normally ends the older registrations at its address. It leaves an older instance in
-    place only if the newer registration's token could not prove that the older instance
-    belongs to another pod.
+    Only instances that are listed and probed are yielded.
+
+    If addresses are exclusive, this case is normally prevented, because a new
+    registration ends the older ones at its address. An older instance then remains only
+    if the new registration's token could not prove that the older instance belongs to
+    another pod.
     """
     addresses = catalog.instances.addresses
     for host, port in islice(addresses.shared, MAX_ADDRESSES):
@@ -38,9 +40,14 @@ def reused_addresses(catalog: Catalog) -> Iterator[ReusedAddress]:
 
 def _may_be_dead(older: Instance, newer: Instance) -> bool:
     old, new = older.registration, newer.registration
-    # Skip the cases that are handled elsewhere. A sync removes its own copies. An
-    # exclusive registration ends the other registrations at its address. So if the
-    # newer registration is exclusive and the older instance is still there, the older
-    # instance must have registered again, and is alive.
+    # Do not suspect the older instance if another mechanism would have removed it when
+    # it died:
+    #
+    # - It is a copy. Its sync removes it.
+    # - The newer registration is exclusive, so it has ended the other registrations at
+    #   its address. If the older instance is there anyway, it must have registered
+    #   again, and is alive.
+    # - Both registrations name their pod. A pod's registration works like an exclusive
+    #   one towards other pods.
     is_judged = old.copy is not None or new.exclusive or (old.pod and new.pod)
     return older.status is Status.HEALTHY and old.is_probed and not is_judged

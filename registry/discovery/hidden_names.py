@@ -33,9 +33,10 @@ def token_name_for(name: str, sees: Sees, *, shares_permission: bool) -> str:
     """Return the name of a token, or a placeholder if the client may not see it.
 
     A token is often named after its service, so its name can reveal that service. But
-    clients that share a policy, a lock or a key may see each other's names. Pass
-    ``shares_permission`` if the client has the same permission that the named token
-    used.
+    clients that work on the same policy, lock or key may see each other's names.
+
+    So set ``shares_permission`` if the client has the permission that the named token
+    used. For example, a client that may set a policy may see who else has set it.
     """
     return name if not name or shares_permission or sees(name) else HIDDEN_TOKEN
 

@@ -54,9 +54,10 @@ class Reach(Struct, frozen=True, gc=False):
     retired: int = 0
 
 
-# Caches each ``Reach`` together with the log indexes of the data that it was computed
-# from. An index may repeat after a restore, so there is one cache per instance store,
-# and a restore replaces that store.
+# The caches of ``reach_of``. An entry holds a ``Reach``, and the log indexes of the
+# data that it was computed from. After a restore, the same index can stand for
+# different data, so old entries must not be used. A restore replaces the object
+# ``catalog.instances``, so each such object gets a cache of its own.
 _kept = WeakKeyDictionary[object, Cache[str, tuple[object, Reach]]]()
 
 
@@ -102,9 +103,10 @@ def is_replaced(catalog: Catalog, name: str) -> bool:
 
 
 def would_reach(catalog: Catalog, name: str, source: str) -> bool:
-    """True if a failover to the remote service ``source`` would serve the calls.
+    """True if calls to ``name`` would find an instance after a failover to ``source``.
 
-    Only ordinary calls count, which are those that match no special route.
+    ``source`` is a service of another datacenter. Only ordinary calls are tested, which
+    are those that match no special route.
     """
     ours = callee_in(catalog, name)
     theirs = Callee(source, catalog.service(source), ours.policy)
@@ -147,11 +149,13 @@ def _retired(catalog: Catalog, ours: Callee) -> int:
 
 
 def _sample(service: Callee, origin: Policy, taken: set[tuple[str, int]]) -> Callee:
-    """Reduce a service to one instance of each kind that routing can distinguish.
+    """Return a small version of a service that is routed in the same way.
 
-    ``service`` may be the failover target of the service that was called. ``origin`` is
-    the policy of the called service, and ``taken`` holds the addresses of the called
-    service.
+    If several instances look the same to routing, only one of them is kept.
+
+    ``service`` is either the service that was called, or one of its failover services.
+    The other two arguments describe the service that was called: ``origin`` is its
+    policy, and ``taken`` holds its addresses.
     """
     if (view := service.view) is None:
         return service

@@ -148,9 +148,10 @@ class Discovery:
         return view.caught_up and answer_age_ms(view) is None
 
     def silent_ms(self) -> int:
-        """Return the time since the last message from the leader.
+        """Return how outdated this replica's data may be, in milliseconds.
 
-        If this replica's state is older than that, return the state's age instead.
+        This is the time since the leader's last message, or longer if the data is older
+        than that message.
         """
         return int(self._consensus.view().age_s * 1000)
 
@@ -190,12 +191,14 @@ class Discovery:
         return ServiceAnswer(name, view.index, listed_in(view, wanted))
 
     def candidates(self, name: str, wanted: InstanceFilter) -> ServiceAnswer:
-        """Return a service's instances before the filter ``wanted`` is applied.
+        """Return the instances of a service that may match the filter ``wanted``.
 
-        The calling code applies the filter, and can do so in slices for a large
-        service. The exceptions are the filters HEALTHY and EVERY, which this method
-        applies itself. Healthy but ejected instances are left out, unless no other
-        instance matches. The result does not change later.
+        If ``wanted`` is HEALTHY or EVERY, the result is already filtered. Any other
+        filter must still be applied by the calling code. For a large service, that code
+        can filter a slice at a time, because the result does not change later.
+
+        If the filter asks for healthy instances, ejected ones are left out, unless no
+        other instance matches.
         """
         view = self._catalog.service(name)
         if view is None:
@@ -309,9 +312,10 @@ class Discovery:
         return self._consensus.view().cluster_id
 
     def counts(self) -> CatalogCounts | None:
-        """Return the counts for `/health`; None until the replica has caught up.
+        """Return the numbers of all instances and of healthy ones, for `/health`.
 
-        See invariant I10 in docs/internals/architecture.md.
+        Returns None until the replica has caught up, because the numbers may be
+        outdated until then (invariant I10 in docs/internals/architecture.md).
         """
         if not self._consensus.view().caught_up:
             return None

@@ -22,8 +22,9 @@ from registry.state.catalog.machine import CatalogMachine, Listener
 from registry.support.names.remote_names import ALL_DATACENTERS, datacenter_of
 
 MAX_REMEMBERED = 50_000
-# How many watchers are woken per iteration of the event loop. They all do their work in
-# the next iteration, and the pacer cannot limit how long that iteration takes.
+# The most watchers to wake in one iteration of the event loop. All woken watchers run
+# in the next iteration, so waking too many would block the loop. The pacer, which
+# splits other long work into slices, cannot prevent that.
 MAX_WOKEN = 1_000
 # How long a new watcher may wait while this replica shuts down. The watcher must get
 # its response before the replica exits, but an immediate response would make it poll in
@@ -82,9 +83,10 @@ class Watch(Listener):
         self.changed([(name, "", 0)])
 
     def vacated_changed(self, name: ServiceName) -> None:
-        # Send the service's policy event, because that event tells watchers about
-        # vacated addresses. A failover must avoid those addresses (see
-        # ``Catalog.vacated``).
+        # The service's "vacated" addresses have changed. These are the addresses at
+        # which an instance was lost, or ended while drained, and a failover must avoid
+        # them (see ``Catalog.vacated``). Watchers get these addresses in the service's
+        # policy event, so send that event again.
         self.policy_changed(name)
 
     def changed(self, keys: list[Key]) -> None:

@@ -38,14 +38,14 @@ RETRY_S = 1.0
 class CheckRenewals:
     """Renews the leases of instances that pass their checks.
 
-    To save writes, not every passed probe renews the lease. A probe renews it only if
-    waiting for the next probe would let the last renewal become older than a third of
-    the lease. So the last renewal in the log is never older than a third of the lease,
-    or one probe interval if that is longer.
+    To save writes, not every passed probe renews the lease. The aim is one renewal per
+    third of the lease. So a probe renews the lease only if the next probe would come
+    too late for that. The last renewal in the log is thus never older than a third of
+    the lease, or one probe interval if that is longer.
 
-    A new leader makes its first probe within one interval. That is early enough,
-    because the lease of a checked instance is longer than the time needed to declare it
-    unhealthy.
+    After a change of leader, the new leader probes each instance within one interval.
+    The lease does not expire in that time, because the lease of a checked instance is
+    longer than the time needed to declare it unhealthy.
     """
 
     def __init__(self, context: ReplicaContext, renewer: HeartbeatBatcher) -> None:
@@ -80,11 +80,11 @@ class CheckRenewals:
             self._put(checked)
 
     def failed(self, checked: RunningCheck) -> None:
-        """After a failed probe, make up for a renewal that was skipped.
+        """Handle a failed probe: renew the lease if an earlier pass did not.
 
-        An earlier probe may have passed without renewing the lease. That renewal can
-        wait no longer, because there may be no further passed probe before the lease
-        ends.
+        To save writes, a passed probe may leave the renewal to a later probe. Now that
+        a probe has failed, no further probe may pass before the lease ends. So the
+        postponed renewal is made now.
         """
         if checked.has_passed_since and not checked.judgement.is_expired:
             self._put(checked)
@@ -234,12 +234,17 @@ class StatusChanges:
 class StaleStatuses:
     """Resets a status that came from a check that no longer exists.
 
-    No probe would ever change such a status. The check of an instance's newest
-    registration applies to all of its registrations. If that registration ends (say, a
-    new version with a wrong path is rolled back), an older registration without a check
-    may become the newest again. The older registration is kept alive by heartbeats, so
-    the `unhealthy` status that the check set no longer applies. The status `starting`
-    is also reset, unless the older registration itself asked for that status.
+    No probe would ever change such a status. It arises like this:
+
+    1. An instance has two registrations: an older one without a check, and a newer one
+       with a check. The newest registration's check applies to the whole instance.
+    2. The check fails, say because a new version has a wrong path, and the instance
+       becomes `unhealthy`.
+    3. The newer registration ends, say because that version is rolled back. Heartbeats
+       keep the older registration alive, so `unhealthy` no longer applies.
+
+    The status `starting` is also reset, unless the older registration itself asked for
+    that status.
     """
 
     def __init__(self, context: ReplicaContext) -> None:
@@ -283,9 +288,9 @@ class StaleStatuses:
 
 def _is_by_check(slot: Slot) -> bool:
     if slot.status is Status.STARTING:
-        # The status `starting` does not always come from a check. Returning True anyway
-        # is harmless, because ``_take_back`` skips the instance if its own registration
-        # asked for that status.
+        # An instance can be `starting` because of a check, or because its registration
+        # asked for that status. Return True in both cases: ``_take_back`` recognizes
+        # the second case, and leaves the status alone.
         return True
     is_found = kind_of(slot.cause) in FOUND_UNHEALTHY
     return is_found and slot.status is Status.UNHEALTHY

@@ -31,15 +31,17 @@ from registry.state.catalog.limits import with_reserve
 
 CENSUS_EACH_S = 1.0
 MAX_LARGE = 16
-# The most waiting items that one call of ``regroup`` moves to another user's queue.
+# The most waiting items that one call of ``regroup`` moves from one queue to another.
 MAX_MOVED = 256
 # A probe timeout counts as long if it exceeds this value. The value is Consul's default
 # timeout.
 LONG_TIMEOUT_S = 10.0
-# ``_SMALL`` and ``_NEW`` name two groups of services ("users", see the top of this
-# file). ``_SMALL`` stands for all small families, and ``_NEW`` for the services that
-# the last census did not see. ``_LONG`` is the prefix for checks with long timeouts. No
-# service name can collide with these values.
+# Special names for the groups of services that share a limit (the "users" at the top of
+# this file). No service name can collide with them.
+#
+# - ``_SMALL``: all services that are not in one of the largest groups of similar names.
+# - ``_NEW``: the services that held no slot when the groups were last formed.
+# - ``_LONG``: a prefix, which gives checks with long timeouts their own groups.
 _SMALL, _NEW, _LONG = "?small", "?new", " "
 
 
@@ -69,8 +71,9 @@ class Places:
     def limit(self, limit: int) -> None:
         """Change the limit.
 
-        If the limit is lowered, running probes may already hold more places (slots)
-        than the new limit allows. Those extra places do not count against the reserve.
+        After the limit is lowered, running probes may hold more slots than the new
+        limit allows. Those extra slots do not use up the reserve, which is the few
+        slots beyond the limit that are kept for light users.
         """
         if limit < self._limit:
             self._former_limit = self._present_limit()
@@ -105,7 +108,8 @@ class Places:
     def user_of(self, service: str) -> str:
         """Return the group of services ("user") to which this service belongs.
 
-        The last census formed the groups, so the next census may change the result.
+        The groups are formed anew from time to time (by ``_count``), so the result can
+        change.
         """
         family = None if self._census is None else self._census.family_of(service)
         return _like(service, _NEW) if family is None else self._user_of_family(family)
@@ -144,11 +148,14 @@ def _like(name: str, user: str) -> str:
 
 
 class FairQueue[K: Hashable]:
-    """Queues the items (``key``) that need a free slot in each of the ``limits``.
+    """Queues work, such as probes, until each of the ``limits`` has a free slot.
 
-    There is one queue for each group of services ("user", see the top of this file).
-    When ``first`` finds no item, the calling code must call ``regroup``. While items
-    wait, it must call ``first`` again within ``CENSUS_EACH_S``.
+    Similar services form a group (a "user", see the top of this file), and each group
+    has its own queue. The groups change over time. So the calling code has two duties:
+
+    - If ``first`` finds no item, call ``regroup``, which moves items to the queue of
+      their new group.
+    - While items wait, call ``first`` again within ``CENSUS_EACH_S``.
     """
 
     def __init__(self, service_of: Callable[[K], str], *limits: Places) -> None:
@@ -201,7 +208,7 @@ class FairQueue[K: Hashable]:
         return found
 
     def regroup(self) -> bool:
-        """Move items to another queue if the last census changed their user.
+        """Move items to the right queue, if their service is now in another group.
 
         Moves at most MAX_MOVED items. Returns False if no item was moved.
         """

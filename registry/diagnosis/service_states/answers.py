@@ -137,18 +137,25 @@ class States:
 
 
 def can_dismiss(verdict: ServiceVerdict) -> bool:
-    """True if a dismissal would end a problem of the service."""
+    """True if the service has a problem that `registry dismiss` would clear.
+
+    An operator runs that command to say that a service or instance is gone on purpose.
+    """
     if not (verdict.tally.listed or verdict.tally.cut_off):
         return bool(verdict.problems)
     return verdict.lacks_leader or _has_setbacks(verdict)
 
 
 def ends_elections(verdict: ServiceVerdict) -> bool:
-    """True if a missing leader is the only problem that a dismissal could end.
+    """True if `registry dismiss` should clear the problem "no leader".
+
+    It should if the service has a listed or ejected instance, and no other problem that
+    the command could clear.
 
     When a service's leader dies, the service has two problems: a lost instance and a
-    missing leader. Dismissing the lost instance must not dismiss the missing leader:
-    the operator must still be paged if no other instance becomes the leader.
+    missing leader. The command then clears the lost instance, but must keep the missing
+    leader. That way the operator is still paged if no other instance becomes the
+    leader.
     """
     is_listed = bool(verdict.tally.listed or verdict.tally.cut_off)
     return is_listed and verdict.lacks_leader and not _has_setbacks(verdict)

@@ -74,8 +74,10 @@ STOPPED_AFTER_MS = 60_000
 # A replica may record a lookup up to this long after it happened.
 NOTED_WITHIN_MS = 10_000
 NO_ADDRESS = "unknown address"
-# Maps a problem to its kind of cause, for the problems that no instance causes. If an
-# outage has such a problem, the problem's text is shown as the outage's cause.
+# Two problems are not caused by an instance: a route of the policy leads to no
+# instance, or the calls fail. This table gives the ``CauseKind`` for each. If one of
+# them makes a service count as down, the problem's own text is shown as the cause of
+# the outage.
 _KINDS = {
     ProblemCode.UNROUTED: CauseKind.POLICY,
     ProblemCode.CALLS_FAIL: CauseKind.CALLS,
@@ -230,7 +232,11 @@ class Dependencies:
         return f"`registry undrain {service_id}`, or {advice}"
 
     def _asked_ms(self, name: str) -> int:
-        """Return when an unknown name was last asked for, or 0 if that is long ago."""
+        """Return when a caller last looked up a name that no service has.
+
+        Returns 0 if the name should not be shown as unknown, for example because the
+        service exists, or because the lookup is older than UNKNOWN_FOR_MS.
+        """
         if self._verdict(name).health is not HealthState.UNKNOWN:
             return 0
         failovers = self._catalog.failovers

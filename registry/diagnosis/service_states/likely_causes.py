@@ -1,26 +1,25 @@
 """Follows a service's failing calls through its dependencies, to find the cause.
 
-A *symptom* is a group of bad (failed or slow) calls to a service that began at the same
-time. The service's own bad calls to other services *explain* the symptom if all these
-rules hold:
+A call is *bad* if it failed or was slow. A *symptom* is a group of bad calls to a
+service that began at the same time. Suppose that the service A has a symptom, and that
+A's own calls to its dependency B are bad, too. The calls to B *explain* the symptom if
+all these rules hold:
 
-1. The symptom and the explanation began at about the same time. That leaves out an
-   optional dependency that has been failing for days.
-2. The explanation has enough bad calls, since each request that fails because of a
-   dependency has made at least one bad call. This rule finds the origin even if the
-   services call each other in a cycle. But if the service caches the dependency's
+1. The calls to B turned bad at about the time when the symptom began. That leaves out
+   an optional dependency that has been failing for days.
+2. Enough calls to B are bad, compared with the size of the symptom. Each request to A
+   that fails because of B has made at least one bad call to B. This rule finds the
+   origin even if the services call each other in a cycle. But if A caches B's
    responses, a few bad calls can make many requests fail. So a few bad calls are also
-   enough if they make up most of the calls to that dependency, and no further
-   dependency explains them.
-3. Slow calls explain a symptom only if the symptom's calls take long, too.
-4. Nothing suggests that the calling service itself is at fault. The calling service is
-   probably at fault if none of its dependencies work for it, while the suspected
-   dependency works for other callers.
+   enough if they are most of A's calls to B, and no dependency of B explains them.
+3. Slow calls to B explain the symptom only if the symptom's calls take long, too.
+4. Nothing suggests that A itself is at fault. A is probably at fault if none of its
+   dependencies work for it, while B works for other callers.
 
-The cause is the first service in the chain whose symptom is not explained. There is one
-exception. Suppose that A calls B, and B would be the cause. If B works for its other
-callers, and nearly all of A's errors come from one version of A, then that version of A
-is the cause.
+The search then treats the bad calls to B as B's symptom, and goes on. The cause is the
+first service in this chain whose symptom is not explained. There is one exception. If B
+would be the cause, but works for its other callers, and nearly all of A's errors come
+from one version of A, then that version of A is the cause.
 
 A dependency explains why a service is slow if the dependency has also become slow, and
 the service spends most of its time waiting for it. In a chain of such slow services,
@@ -56,18 +55,22 @@ from registry.wire.times import time_of
 # connection pools and caches delay the symptom. They can seem to begin later because a
 # call with a longer timeout is reported later.
 EARLIER_MS, LATER_MS = 120_000, 75_000
-# Together, the explanations of a symptom must cover at least EXPLAINED_SHARE of the
-# symptom's bad calls. Each explanation must cover at least PART_SHARE (rule 2 above).
+# How many bad calls to dependencies it takes to explain a symptom (rule 2 above). Both
+# values are fractions of the number of bad calls in the symptom. All dependencies
+# together must reach EXPLAINED_SHARE, and a single dependency counts as an explanation
+# if it reaches PART_SHARE.
 EXPLAINED_SHARE, PART_SHARE = 0.5, 0.1
-# If it is unknown when the bad calls began, an explanation may have at most MAX_TRIES
-# times as many bad calls as its symptom. This factor allows for retries.
+# This limit applies if we do not know when a symptom began. The bad calls to a
+# dependency then explain the symptom only if there are at most MAX_TRIES of them for
+# each bad call in the symptom. The limit is above 1 because calls may be retried.
 MAX_TRIES = 4
-# It takes MIN_BAD bad calls to make a symptom. Fewer bad calls are enough only if they
-# make up at least MOST_SHARE of all calls.
+# How many bad calls a service must receive before we search for their cause. At least
+# MIN_BAD calls must be bad. Fewer are enough only if they make up at least MOST_SHARE
+# of all calls.
 MIN_BAD, MOST_SHARE = 10, 0.5
-# If a service's callers send no reports, we cannot observe a symptom directly. The
-# service's failing calls to other services are then used as the symptom, but only for
-# this long after those calls began to fail.
+# If a service's callers send no reports, we cannot see whether calls to the service
+# fail. But we may see that its own calls to other services fail. We then search for the
+# cause of those failures, but only for this long after they began.
 UNREPORTED_MS = 1_800_000
 # A version is blamed only if it accounts for at least this share of its service's
 # errors.
@@ -75,8 +78,9 @@ VERSION_SHARE = 0.9
 # For one search, the maximum number of symptoms to try, of services to visit, and of
 # dependencies to follow from each service.
 MAX_SYMPTOMS, MAX_VISITED, MAX_DEPENDENCIES = 3, 30, 200
-# At most MAX_COMPARED callers or dependencies are checked for working calls (rule 4
-# above). A message names at most MAX_NAMED services from the middle of a chain.
+# Rule 4 above asks whether any other caller or dependency has calls that work. At most
+# MAX_COMPARED of them are checked. When a message describes a chain of dependencies, it
+# names at most MAX_NAMED of the services between the two ends.
 MAX_COMPARED, MAX_NAMED = 50, 4
 
 HIDDEN = "a service that your token may not discover"
@@ -145,10 +149,11 @@ class LikelyCauses:
         return step if is_most else None
 
     def _symptoms(self, verdict: ServiceVerdict) -> Iterator[BadCalls]:
-        """Yield a few groups of bad calls to the service, one for each start time.
+        """Yield the service's symptoms: the groups of bad calls that need a cause.
 
-        There can be several start times, because one caller's calls may have begun to
-        fail long before those of other callers.
+        Calls that turned bad at about the same time form one group. There can be
+        several groups, because one caller's calls may have begun to fail long before
+        those of other callers. At most a few groups are yielded.
         """
         onsets: list[BadCalls] = []
         for one in self._incoming(verdict.name):
@@ -204,9 +209,9 @@ class LikelyCauses:
             if _fits(one.calls, symptom):
                 found.setdefault(one.service, one)
         if not symptom.since_ms and len(found) > 1:
-            # Without start times, we cannot tell which of these dependencies is the
-            # cause. Any of them could be an optional dependency that has been failing
-            # for a long time.
+            # Several dependencies have bad calls, and we do not know when those began.
+            # So we cannot tell which dependency is the cause: any of them could be an
+            # optional one that has been failing for a long time.
             return []
         steps = list(found.values())
         if sum(one.calls.bad for one in steps) >= EXPLAINED_SHARE * symptom.bad:
@@ -219,9 +224,11 @@ class LikelyCauses:
         return not any(_fits(one.calls, step.calls) for one in made)
 
     def _credible(self, service: str, symptom: BadCalls) -> list[_Step]:
-        """Return the explanations that pass all four rules of the module's docstring.
+        """Return the service's bad calls to dependencies that explain its symptom.
 
-        If the service no longer runs, its last calls do not count as an explanation.
+        The calls must pass all four rules of the module's docstring. If the service no
+        longer runs, the result is empty: the calls that it made before it stopped do
+        not count.
         """
         verdict = self._verdict(service)
         if not verdict.tally.listed and not _is_down_by_checks(verdict):

@@ -42,7 +42,7 @@ MAX_DOWN = 200
 # At most this many versions of one service get metric series.
 MAX_VERSIONS = 5
 
-# Maps a metric's name, then its label values, to the sample.
+# The values of several metrics, as {metric name: {label values: value}}.
 Samples = dict[str, dict[tuple[str, ...], float]]
 # A metric's name, its label values except the service name, and the sample.
 _Sample = tuple[str, tuple[str, ...], float]
@@ -65,8 +65,8 @@ _COUNTED = [health for health in HealthState if health is not HealthState.UNKNOW
 class ServiceSeries:
     """Chooses the services that get metric series, and computes their samples.
 
-    Of the services that are not down, at most ``max_others`` get series. At most twice
-    that many versions get series.
+    ``max_others`` limits the number of services that get series although they are not
+    down. The number of versions that get series is limited to ``2 * max_others``.
     """
 
     def __init__(
@@ -173,10 +173,14 @@ class ServiceSeries:
     ) -> list[ServiceVerdict]:
         """Choose up to ``limit`` services in this state to get their own metrics.
 
-        Prefer services with callers, then services that had series at the last scrape,
-        then the oldest problems. Two rules take precedence over this order. Degraded
-        services without a leader go first, because no other degraded service causes an
-        urgent alert. Failed-over services go last, as one alert covers many of them.
+        The services are ranked by these rules, the most important rule first:
+
+        1. Among degraded services, those without a leader go first, because no other
+           degraded service causes an urgent alert.
+        2. Failed-over services go last, as one alert covers many of them.
+        3. Services with callers go first.
+        4. Services that had series at the last scrape go first.
+        5. Older problems go first.
         """
         called, shown = self._catalog.callers.of_service, self._shown.get(health, ())
         ranked: list[tuple[bool, bool, bool, bool, int, str, ServiceVerdict]] = []
@@ -200,7 +204,8 @@ class ServiceSeries:
     async def _recovered(self, survey: Survey) -> list[str]:
         """Return the services that have just recovered from an outage.
 
-        Another outage of such a service would count as a relapse.
+        The recovery is so recent that a new outage would count as a repetition of the
+        last one (a "relapse").
         """
         called, down = self._catalog.callers.of_service, {v.name for v in survey.down}
         relapses = dict(self._catalog.setbacks.relapses.entries)
@@ -343,7 +348,8 @@ def _together(
 ) -> dict[tuple[str, ...], float]:
     if (group := together(survey.down)) is None:
         return {}
-    # The group's start time is truncated to whole seconds.
+    # ``group.since`` is rounded down to whole seconds. So make the time range one
+    # second longer, to include the group's last outage.
     first_ms = int(datetime.fromisoformat(group.since).timestamp()) * 1000
     within = range(first_ms, first_ms + 1000 + TOGETHER_MS)
     return {(one.name,): group.count for one in shown if since_ms(one) in within}

@@ -21,12 +21,14 @@ def is_called(catalog: Catalog, name: str, now_ms: int) -> bool:
 
 
 def only_there(catalog: Catalog, name: str) -> str:
-    """If by design only another datacenter serves a name, return that datacenter.
+    """Return the other datacenter on which a service depends entirely, or ''.
 
-    Otherwise return ''. A service that only another datacenter serves never counts as
-    down here. So if the link to that datacenter fails, the alert about the link must be
-    urgent. ``shop@west`` is not such a service while ``shop`` has an available instance
-    here, because ``shop@west`` is then only a fallback in the policy of ``shop``.
+    This finds services that, on purpose, run only in another datacenter. Such a service
+    never counts as down here. So if the link to that datacenter fails, the alert about
+    the link must be urgent.
+
+    For a name such as ``shop@west``, the result is '' while ``shop`` has an available
+    instance here. ``shop@west`` is then only a fallback in the policy of ``shop``.
     """
     if there := datacenter_of(name):
         own, copies = map(catalog.instances.service, (plain_name(name), name))
@@ -34,8 +36,8 @@ def only_there(catalog: Catalog, name: str) -> str:
     if (failover := catalog.failovers.get(name)) is None:
         return ""
     outage = outage_of(catalog, name)
-    # In this case, the service has local instances. It is failed over only because all
-    # of them are ejected.
+    # If the service has local instances and no outage, it is failed over only because
+    # all those instances are ejected. So it is meant to run here.
     if outage is None and catalog.instances.service(name):
         return ""
     is_accepted = outage is None or outage.state is ServiceState.DISMISSED
@@ -43,9 +45,10 @@ def only_there(catalog: Catalog, name: str) -> str:
 
 
 def outdated_since_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int | None:
-    """Return when a link's copies were last current, or None if they still are.
+    """Return when a link's copies were last up to date, or None if they still are.
 
-    A link that was stopped cleanly gets the same grace period as one that was killed.
+    A link that has stopped reporting counts as up to date for another GONE_S seconds.
+    That is so whether the link was stopped cleanly or was killed.
     """
     record = catalog.syncs.records.get(link_name(datacenter))
     if record is None:

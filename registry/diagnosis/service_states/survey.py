@@ -41,8 +41,9 @@ class Survey:
     # The number of services in each state. It covers the services that are in
     # ``unwell`` or have an instance.
     counts: Counter[HealthState]
-    # The number of lost or unhealthy instances, except in services that are allowed to
-    # be empty or are dismissed.
+    # The number of lost or unhealthy instances. It leaves out the services that are
+    # allowed to be empty, and those that an operator has marked as gone on purpose
+    # (`registry dismiss`).
     failed: int
     # The slow services, sorted by name. They may also be in ``unwell``.
     slow: list[ServiceVerdict]

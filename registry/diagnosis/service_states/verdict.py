@@ -51,7 +51,8 @@ from registry.wire.states import HealthState, ProblemCode, Slowness
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
 # A service's calls count as hanging if, in the last minute, at least HANGING_SHARE of
 # them and at least MIN_HUNG of them hung. These thresholds are higher than those for
-# errors, because hedged calls can look hung.
+# errors, because some callers send a call to several instances and use the first
+# response ("hedging"). The abandoned calls can then look hung.
 HANGING_SHARE, MIN_HUNG = 0.25, 10
 
 
@@ -150,8 +151,9 @@ _CODES = {
     Reason.FAILING: ProblemCode.UNHEALTHY,
     Reason.MISSED: ProblemCode.MISSED,
 }
-# The cause texts for NO_LEADER. In them, "this instance" is the service's last leader.
-# The problem has that instance's address.
+# Texts that say why a service has lost its leader, for the problem NO_LEADER. "This
+# instance" means the former leader, whose address is stored in the problem. "It" means
+# the leader's lock.
 _LAST_LEADER = {
     LockEnd.RELEASED: "this instance released it",
     LockEnd.NOT_RENEWED: "this instance did not renew it in time",
@@ -229,9 +231,10 @@ class _Judge:
             # its problems, so that the alert about the leader stays active.
             if health is HealthState.DOWN:
                 problems += tuple(self._of_election())
-        # Calls are reported under the service that received them. So during a policy
-        # failover, judge by the calls to the failover target, and ignore the trial
-        # calls to this service.
+        # Check whether the service's calls fail. If the policy sends them to a failover
+        # service, callers report them under that service's name. So look at the calls
+        # to the failover service then, and ignore the trial calls that this service
+        # still gets.
         failing_ms = failing.since_ms(self._reach.taken_by, self._now_ms)
         if failing_ms and not self._ignores_failing_calls(health):
             code, health = ProblemCode.CALLS_FAIL, HealthState.DOWN
@@ -252,10 +255,11 @@ class _Judge:
         )
 
     def _ignores_failing_calls(self, health: HealthState) -> bool:
-        # If this service has no callers, any calls that fail at its failover service
-        # come from the failover service's own callers. Ignore those calls if the
-        # failover service is in this datacenter, because it then raises its own alert
-        # for them. A service of another datacenter never raises an alert here.
+        # Suppose that this service's policy fails over to a service B, and that this
+        # service has no callers. Then the calls that fail at B come from B's own
+        # callers. Ignore them if B is in this datacenter, because B raises its own
+        # alert for them. If B is in another datacenter, it never raises an alert here,
+        # so do not ignore them.
         taker = self._reach.taken_by
         if taker != self._name and not is_remote(taker) and not self._is_called():
             return True
@@ -309,9 +313,9 @@ class _Judge:
         if looks and looks.is_miss:
             missed = Problem(ProblemCode.MISSED, looks.since_ms, cause, address)
             return HealthState.DOWN, (missed, own, *leader)
-        # If the default route has no instance, the service must have no callers, or
-        # this method would have returned already. Without callers, an empty default
-        # route is not shown as a problem.
+        # Do not show a default route without instances as a problem (it is the last of
+        # ``gaps``). At this point, such a route means that the service has no callers:
+        # with callers, this method would have returned DOWN above.
         shown = gaps[:-1] if self._all_fail() else gaps
         others = (*leader, *map(self._unrouted, shown[:1]), *self._of_calls())
         return HealthState.DEGRADED, (own, *others)
@@ -334,10 +338,10 @@ class _Judge:
             return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
         gaps = self._reach.gaps
         crashing = self._crashing(None) if self._tally.listed else None
-        # A crashing service does not count as down if another datacenter can take over.
-        # Without this rule, the states would be backwards: the service would be down
-        # while it runs between crashes, but only degraded (failed over) after each
-        # crash.
+        # A service that keeps crashing is down, unless another datacenter can take
+        # over. The exception is needed because such a service fails over after each
+        # crash, and then counts as only degraded. It must not get a worse state while
+        # it runs between two crashes.
         if crashing and not has_standby(self._catalog, self._name, self._now_ms):
             return HealthState.DOWN, (crashing,)
         if self._all_fail() and (self._tally.listed or self._misses_failover()):
@@ -387,8 +391,9 @@ class _Judge:
     def _crashing(self, present: Outage | None) -> Problem | None:
         """Return a CRASHING problem if outages or crashes keep recurring.
 
-        ``present`` is the current outage. It counts as one more crash if a failure
-        caused it.
+        ``present`` is the service's current outage, if any. It counts as one more
+        crash, unless its reason is MISSED. That reason means that callers found no
+        instance, and not that an instance has failed.
         """
         if self._may_be_empty:
             return None
@@ -455,9 +460,11 @@ class _Judge:
     def _has_enough(self) -> bool:
         """True if at least the expected number of instances is listed.
 
-        If so, failed instances do not count as a problem. The exception is a service
-        that expects 0 instances: it has a problem if it has callers and all its
-        instances fail.
+        If so, failed instances do not count as a problem.
+
+        The result is False if the service has callers, but lists no instance. That
+        matters for a service that expects 0 instances: if all its instances fail while
+        it has callers, it has a problem.
         """
         if self._expectation is None:
             return False
@@ -498,11 +505,14 @@ class _Judge:
         return any(self._fails(gap) for gap in self._reach.gaps if not gap.route.match)
 
     def _misses_failover(self) -> bool:
-        """True if a service relies only on failover, and no target takes its calls.
+        """True if a service's callers depend on its policy's failover, and get nothing.
 
-        This test is needed because, for such a service, the catalog does not record the
-        lookups that found no instance. An outdated link is not reported here, as the
-        link has its own alert.
+        This is about a service that lists no instance, and whose policy names failover
+        services. It is True if none of those services takes the calls.
+
+        Usually the catalog records the lookups that found no instance. It does not do
+        so for such a service, so this test is needed. An outdated link is not reported
+        here, as the link has its own alert.
         """
         others = self._catalog.policies.in_force(self._name).failover
         if not others or self._reach.taken_by or not self._is_called():

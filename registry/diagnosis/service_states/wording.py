@@ -113,9 +113,10 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
 
 
 def detail_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
-    """Name the most common error of failing calls.
+    """For a CALLS_FAIL problem, return a text that names the most common error.
 
-    The error is kept out of the problem's text, because scripts may rely on that text.
+    This text is separate from the problem's main text (``text_of``), because scripts
+    may rely on the wording of the main text.
     """
     is_own = reach_of(catalog, verdict.name).taken_by in ("", verdict.name)
     error = (
@@ -158,10 +159,11 @@ def advice_of(problem: Problem, verdict: ServiceVerdict) -> str:
 
 
 def _is_restarted(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> bool:
-    """True if leases have expired, and no late heartbeat has revived any of them.
+    """True if a service's crashes were real restarts, and not network failures.
 
-    In that case the service's program was restarted. It did not merely lose its
-    connection.
+    Both make a lease expire. But after a mere network failure, a late heartbeat revives
+    the registration. So the result is True if the problem's cause is an expired lease,
+    and no registration of the service was revived since the problem began.
     """
     if kind_of(problem.cause) is not CauseKind.LEASE_EXPIRED:
         return False

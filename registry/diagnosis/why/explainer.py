@@ -97,8 +97,10 @@ class _Summary:
         # The first few instances with problems, and the first few without problems.
         self.unwell: list[Instance] = []
         self.well: list[Instance] = []
-        # Instances that are blocked from a name, or whose own datacenter has rolled
-        # back or retired their version.
+        # The instances that are kept from getting calls for one of two reasons. Either
+        # lookups of a name omit the instance, because another service had that name
+        # first. Or the instance's own datacenter has rolled back or retired its
+        # version.
         self.restricted: list[Instance] = []
         self.hosts: dict[str, None] = {}
         # The next three collections also cover registrations that have ended.
@@ -125,7 +127,7 @@ class _Summary:
 
 
 class Why:
-    """Collects what this replica knows about a query."""
+    """Answers `registry why QUERY` with the facts that this replica knows."""
 
     def __init__(
         self,
@@ -205,7 +207,8 @@ class Why:
 
     def _add_instances(self, known: Explanation, sees: Sees) -> None:
         """Add the drains and shared addresses of the instances in the response."""
-        # Local drains, machines and services do not apply to a remote instance.
+        # Look only at this datacenter's instances. Our drains, maintenances and shared
+        # addresses do not concern an instance of another datacenter.
         listed = _ours(known.instances)
         known.drains = self._drains(listed)
         known.in_maintenance = frozenset(self._in_maintenance(listed))
@@ -300,8 +303,10 @@ class Why:
         """Add the requests that this replica has refused or warned about."""
 
         def may_show(sent: Sent) -> bool:
-            # A heartbeat carries an id but no service name. sees("") is True only for a
-            # client that may discover all services.
+            # Show a request if the client may discover its service. A heartbeat has an
+            # id but no service name, and sees("") is True only for a client that may
+            # discover all services. So also show a request without a name if its id is
+            # among the query's matches.
             return sees(sent.name) or (not sent.name and sent.service_id in summary.ids)
 
         refusals = filter(may_show, self._refused(known.query))
@@ -543,10 +548,11 @@ class Why:
     def _troubles(
         self, query: str, names: Sequence[str], sees: Sees
     ) -> tuple[ClientTrouble, ...]:
-        """Return the recurring bad requests that concern the query or ``names``.
+        """Return the recorded requests that suggest a misconfigured client.
 
-        If the result shows that machine A has deregistered instances of machine B, it
-        also includes B's requests that deregistered instances of A.
+        Only requests that concern the query or the services ``names`` are returned,
+        with one addition. If machine A has deregistered instances of machine B, the
+        result also shows the reverse: B's requests that deregistered instances of A.
         """
         seen = [
             one
@@ -623,10 +629,10 @@ def _ours(instances: Iterable[Instance]) -> tuple[Instance, ...]:
 
 
 def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
-    """Find instances that are listed twice.
+    """Yield a finding for each pod or container that is listed twice.
 
-    A sync has copied their pod or container, and they have also registered themselves
-    under their host name.
+    This happens if a sync has registered the pod or container, and the program in it
+    has also registered itself under its host name.
     """
     all_of = [each.registration for each in instances]
     own = {(r.name, r.host.partition(".")[0], r.port): r for r in all_of if not r.copy}

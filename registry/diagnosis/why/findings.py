@@ -112,8 +112,8 @@ class Explanation(msgspec.Struct):
     healthy: int = 0
     instances: tuple[Instance, ...] = ()
     drains: tuple[tuple[ServiceId, Drain], ...] = ()
-    # For each instance that has several registrations: the ids of all these
-    # registrations, stored under the one id that lookups show.
+    # The instances that have several registrations. The key is the id that lookups show
+    # for the instance, and the value holds the ids of all its registrations.
     sharing: Mapping[ServiceId, tuple[ServiceId, ...]] = {}
     # The last transition of each instance that is gone, newest first.
     gone: tuple[Transition, ...] = ()
@@ -147,14 +147,14 @@ class Explanation(msgspec.Struct):
     # Recent troubles of the matching services' clients, or of the client at the queried
     # host.
     client_troubles: tuple[ClientTrouble, ...] = ()
-    # For each current or ended registration that a sync has created: its origin (such
-    # as a pod) and its sync.
+    # The registrations that a sync has created, including ended ones. The value names
+    # the sync, and what the sync has copied, such as a pod.
     copies: Mapping[ServiceId, Copy] = {}
     # Findings about the syncs that created the registrations in ``copies``.
     of_syncs: tuple[Finding, ...] = ()
-    # Maps each service that has lost an instance on the queried host to a finding about
-    # the service's last loss. It is filled only if the query is a host that still has
-    # instances.
+    # The services that have lost an instance on the queried host. The value is a
+    # finding about the service's last loss. This field is filled only if the query is a
+    # host that still has instances.
     lost: Mapping[str, Finding] = {}
     # The healthy instances that get no calls, because no route of the policy leads to
     # them.
@@ -410,7 +410,7 @@ def _checks_not_passing(instance: Instance) -> list[tuple[NamedCheck, CheckResul
 
 
 def _is_cause(instance: Instance, check: NamedCheck, result: CheckResult) -> bool:
-    """True if the instance's cause is about this check."""
+    """True if this check is the reason for the instance's status."""
     if check.is_reported or result.state is CheckState.WARNING:
         return cause_kinds.quotes_result(instance.cause, result)
     # The health monitor wrote this cause. The cause names the check only if the
@@ -447,10 +447,10 @@ def _advice_on_check(
 def _about_body(
     advice: str, failure: ProbeFailure, check: tuple[ServiceId, str], known: Explanation
 ) -> str:
-    """Add to the advice why a response body with a bad HTTP status was not kept.
+    """Extend the advice with a note on when a check's response body is stored.
 
-    The advice is returned unchanged if the body was kept, or if the check failed for
-    another reason.
+    The note is added if the check failed with a bad HTTP status, and its response body
+    was not stored. Otherwise the advice is returned unchanged.
     """
     if check in known.with_body or failure is not ProbeFailure.STATUS:
         return advice
@@ -501,7 +501,7 @@ def _advice_on_lenient(r: Registration, own: ProbeTarget) -> str:
 def _filled(
     code: str, r: Registration, target: ProbeTarget | None, settings: CheckSettings
 ) -> str:
-    """Fill in the advice for ``code`` with the details of one probe."""
+    """Return the text ``ADVICE[code]``, filled in with the details of one probe."""
     host, port = (target.host, target.port) if target else (r.host, r.port)
     address = host_port(host, port)
     return ADVICE[code].format(

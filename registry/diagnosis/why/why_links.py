@@ -1,8 +1,11 @@
 """The findings of `registry why` about links, failovers and other datacenters.
 
-A response includes a remote instance only if the query uses its remote name or id, or
-if it is a stand-in. A remote instance that merely has the same address or id (a "twin")
-yields only a finding, because commands act on the instances that the response includes.
+Commands act on the instances that a response includes. So a response includes an
+instance of another datacenter in only two cases: the query names it with its datacenter
+(as in ``shop@west``), or the instance is a stand-in.
+
+An instance of another datacenter may also just happen to have the address or id in the
+query. Such a "twin" is only mentioned in a finding.
 """
 
 import shlex
@@ -90,8 +93,9 @@ def _of_empty_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Findi
     """
     every = list(destinations_in(catalog, callee_in(catalog, name)))
     found = taker(every)
-    # A service can appear as several destinations. It counts as empty only if all of
-    # them are empty.
+    # Routing tries each service several times, for example first without its ejected
+    # instances and then with them. So ``every`` can have several entries for one
+    # service. Keep one entry per service, and prefer an entry that has instances.
     tried = {d.name: d for d in every} | {d.name: d for d in every if not d.is_empty}
     if found is not None and found.name != name and sees(found.name):
         yield Finding("policy_failover", f"{name}: {sent_to_failover(found.name)}")

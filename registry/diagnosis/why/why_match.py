@@ -20,8 +20,9 @@ MAX_NEAREST = 5
 # The search for a client-chosen id stops once this many registrations have matched.
 MAX_NAMESAKES = 10_000
 
-# Returns the other ids of a registration, besides its service id. The first of them is
-# the id that the registration's client uses.
+# A function that returns the ids by which clients may know a registration, such as its
+# Consul or Eureka id. The result leaves out ``service_id``, and begins with the id that
+# the registering client sent.
 KnownIds = Callable[[Registration], tuple[str, ...]]
 
 
@@ -58,8 +59,9 @@ class Matcher:
             return match
         nearest: tuple[str, ...] = ()
         namesakes = [] if is_exact else await self._namesakes(query, sees)
-        # If someone has set a policy for a mistyped name, that name has a history,
-        # although it never had an instance.
+        # Suggest similar names if the query may be a typo. That includes a name that
+        # has a history, but never had an instance. A name gets such a history if
+        # someone sets a policy for it by mistake.
         is_unknown = match.kind == "nothing" or (
             is_former_service
             and not any(t.host for t in self._catalog.history.of(query))
@@ -72,8 +74,8 @@ class Matcher:
         # The catalog may have changed during the search.
         match = await self._match(query, sees, namesakes)
         if match.kind == "service" and not match.found and not is_exact:
-            # The query names a former service. If live registrations have the same text
-            # as their id, show those registrations instead.
+            # The query is the name of a service that has no instances left. If the
+            # query is also the id of live registrations, show those instead.
             by_id = self._by_id(query, sees, namesakes)
             match = by_id if by_id.found else match
         return match._replace(nearest=nearest, is_former_service=is_former_service)

@@ -63,9 +63,10 @@ OTHER_SOURCE_S = 300.0
 # After an administrator has evicted a client's sync, the client may not use that sync's
 # name for this long.
 BARRED_S = 300.0
-# The maximum number and total size of the ``Unrenewed`` leases in one report of a sync.
-# If a service does not fit into these limits, it goes into a later report, once the
-# leases that did fit have ended.
+# If a sync's token may no longer register a service, that service's copies are not
+# renewed. The sync's report lists such services in ``Unrenewed`` leases. These are the
+# maximum number and total size of those leases in one report. A service that does not
+# fit goes into a later report, once the leases that did fit have ended.
 MAX_UNRENEWED, MAX_UNRENEWED_BYTES = 100, 64 * 1024
 # If the list of a token's permissions is longer than this, a sync's report stores only
 # a hash of the list.
@@ -147,7 +148,8 @@ def sync_findings(
 ) -> Iterator[Finding]:
     """Yield what is wrong with a sync.
 
-    With ``has_details``, the texts may name any service of the sync.
+    ``has_details`` adds the sync's own error messages and further warnings. These can
+    reveal the name of any service that the sync copies.
     """
     if (record := catalog.syncs.records.get(name)) is None or record.is_removed:
         return
@@ -229,7 +231,7 @@ def _link_warnings(catalog: Catalog, name: str) -> Iterator[Finding]:
 
 
 def sync_metrics(catalog: Catalog, now_ms: int) -> dict[str, dict[str, float]]:
-    """Return each metric's values, keyed by label value."""
+    """Return the metrics about syncs, as {metric name: {label value: value}}."""
     records = {name: catalog.syncs.records[name] for name in catalog.syncs.names()}
     states = {name: state_of(record, now_ms) for name, record in records.items()}
     counts = Counter(states.values())
@@ -258,10 +260,11 @@ def _sight(report: SyncReport) -> int:
 def _unrenewed(
     record: SyncRecord, lost: Collection[ServiceName]
 ) -> tuple[Unrenewed, ...]:
-    """Return the leases of the ``lost`` services, oldest first.
+    """Return the leases of the copies that a sync may no longer renew, oldest first.
 
-    The sync's token has lost the permission to register these services, so the sync's
-    reports do not renew their copies.
+    ``lost`` holds the services that the sync's token is no longer allowed to register.
+    Each returned lease names some of these services, and the last report that renewed
+    their copies.
     """
     last, left = record.report, set(lost)
     newest = Unrenewed(tuple(lost), record.position, record.at_ms, last.ttl_seconds)
@@ -296,7 +299,11 @@ def _lost_permission(lost: list[ServiceName], leases: tuple[Unrenewed, ...]) -> 
 
 
 def _other_options(held: SyncReport, standby: SyncReport) -> tuple[str, ...]:
-    """Return a warning if standby and holder enable failover for different services."""
+    """Return a warning if two processes of a link have different failover options.
+
+    ``held`` is the report of the process that holds the link now. ``standby`` is the
+    report of a process that waits to take over.
+    """
     if set(held.failover) == set(standby.failover):
         return ()
     now, then = (", ".join(one.failover) or "no service" for one in (held, standby))
@@ -355,7 +362,11 @@ class SyncWriter:
         return record
 
     def _may_be_foreign(self, record: SyncRecord) -> bool:
-        """True if the sync has no copies, but may belong to another client."""
+        """True if a sync that has no copies may still belong to another client.
+
+        That is so while the sync's lease runs. It is also so if copies ended when the
+        lease expired, and this client may register none of their services.
+        """
         if record.is_removed or self._catalog.syncs.all_of(self._name):
             return False
         if record.term:
@@ -422,9 +433,10 @@ class SyncWriter:
         return has_all and not self._lost()
 
     async def report(self, report: SyncReport) -> int:
-        """Renew or take the sync's lease.
+        """Store a sync process's report, which renews or acquires the sync's lease.
 
-        Returns the lease's term, or 0 if another process holds the lease. Raises
+        Returns the lease's term, which is the log position at which this process took
+        over the sync. Returns 0 if another process holds the lease. Raises
         SyncNameTaken or TooManySyncs.
         """
         if report.is_partial and not self._context.proposals.agreed_rules().sync_parts:
@@ -503,10 +515,11 @@ class SyncWriter:
             )
 
     def _to_store(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
-        """Return the report to store.
+        """Return a process's report in the form in which it is written to the log.
 
-        A process that cannot read its source may be misconfigured. So its report only
-        renews the lease: the stored source identity and TTL do not change.
+        A process that cannot read its source may be misconfigured. So its report renews
+        the lease, but changes neither the stored TTL nor the stored ``identity``, which
+        says what source the sync reads. For a link, ``_aged`` applies instead.
         """
         permissions = self._permissions if self._knows_permissions() else ()
         report = replace(report, client=self._client, rights=permissions)
@@ -520,12 +533,14 @@ class SyncWriter:
         return replace(report, identity=old.identity, ttl_seconds=old.ttl_seconds)
 
     def _aged(self, record: SyncRecord | None, report: SyncReport) -> SyncReport:
-        """Carry the age of a link's copies over into a new report.
+        """Correct the age of the copies in a link's report.
 
-        The report comes from a process that cannot read its source. If that process is
-        new, it does not know how old the copies are. The report's settings still
-        replace the stored settings, because an operator may need to change them while
-        the source is unreachable.
+        The report comes from a process that cannot read the other datacenter. If the
+        process has just started, it does not know how old the copies are. So the report
+        gets at least the age that follows from the stored record.
+
+        The rest of the report is kept, so its settings replace the stored ones. An
+        operator may need to change them while the other datacenter is unreachable.
         """
         if record is None or record.is_removed:
             return report
@@ -541,8 +556,9 @@ class SyncWriter:
             return True
         self._demand_same_source(record, new)
         old = record.report
-        # If the holder's token has lost the permission to renew some copies, a standby
-        # that has this permission may take over to keep those copies alive.
+        # The process that holds the sync may have lost the permission to renew some
+        # copies. If the new process has this permission, it may take over, to keep
+        # those copies alive.
         saves = bool(old.unrenewed and new.ttl_seconds) and not self._lost()
         is_better = (saves and _sight(new) >= max(1, _sight(old))) or (
             old.source_age_s >= TAKE_OVER_S and _sight(new) > _sight(old)
@@ -550,8 +566,9 @@ class SyncWriter:
         return is_better or not self._is_held(record)
 
     def _demand_same_source(self, record: SyncRecord, new: SyncReport) -> None:
-        # A link is exempt. If a link's source changes, the link's process itself takes
-        # care not to end the copies from the former source.
+        # Refuse a process that reads a different source than the sync does, because it
+        # would end the sync's copies. A link needs no such test: if its source changes,
+        # the link's process itself takes care not to end the old copies.
         if is_remote(self._name):
             return
         old = record.report
@@ -586,8 +603,10 @@ class SyncWriter:
                 return False
             return record.admits(fence) and self._owns(record)
 
-        # Also catch up if the token may register only some services: ``forbidden`` must
-        # see a copy that was just created through another replica.
+        # Before refusing, wait until this replica has applied all acknowledged writes.
+        # Also wait if the token may register only some services. The method
+        # ``forbidden`` then checks each copy's service, so it must see a copy that was
+        # just created through another replica.
         if not is_holder() or not self._covers("*"):
             await self._catch_up()
             if not is_holder():
@@ -644,10 +663,11 @@ class SyncWriter:
         return ended
 
     async def _evict(self, client: str) -> int:
-        """Replace a client's sync with a record that blocks the client from the name.
+        """Remove a client's sync, and block the client from using the sync's name.
 
-        Without that record, the client's next report could take the name again before
-        the intended sync does.
+        The block is a record that takes the sync's place for BARRED_S seconds. Without
+        it, the client's next report could take the name back before the sync that
+        should get the name does.
         """
         bar = SyncReport(kind="", holder="", ttl_seconds=BARRED_S, client=client)
         ended = 0

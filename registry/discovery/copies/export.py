@@ -1,21 +1,23 @@
 """Exports our own instances to a link: first the full list, then the changes.
 
-The unit of export is an address with the current state of all its instances. The
-replica keeps no state between two pages, because the ``Cursor`` says where to continue:
+The link of another datacenter (the *reader*) fetches the export page by page. Each item
+of a page is one address, with the current state of all its instances. The replica keeps
+no state between two pages, because the reader sends a ``Cursor`` that says where to
+continue:
 
     no cursor -> the whole list, by name and address -> the changes since it began -> …
 
-1. A page is ``complete`` if the reader then has everything up to one log index. The
-   full list is not read at a single point in time, so the reader has everything only
-   after it has also received the changes made since the list began.
-2. The list restarts if the cursor comes from another cluster, was made for other
-   service patterns or permissions, or is older than the changes that ``Watch``
+1. A page is ``complete`` if, with this page, the reader has everything up to one log
+   index. The catalog can change while the full list is being sent. So the reader has
+   everything only after it has also received the changes made since the list began.
+2. The full list is sent again if the cursor comes from another cluster, was made for
+   other service patterns or permissions, or is older than the changes that ``Watch``
    remembers.
 3. No page shows an older state than an earlier page, whichever replica serves it.
 4. Nothing that comes from another datacenter is exported, so links form no loop.
-5. A page is not complete if it lists a candidate of an election, and that instance
-   changed while the page was built. Such a page could show the election's new leader,
-   while the reader's copy of the former leader still has the leader tag.
+5. A page is not complete if one of its instances changed while the page was built, and
+   that instance's service elects a leader. Such a page could show the service's new
+   leader, while the reader's copy of the former leader still has the leader tag.
 """
 
 from bisect import bisect_left
@@ -43,7 +45,7 @@ class Cursor(msgspec.Struct, frozen=True, array_like=True):
     """Records how far a reader has got in the export."""
 
     cluster_id: str
-    # See ``Scope.digest``.
+    # A hash of the service patterns that the cursor was made for (``Scope.digest``).
     scope: str
     # The newest log index that any page of this export has shown.
     seen: int
@@ -51,14 +53,18 @@ class Cursor(msgspec.Struct, frozen=True, array_like=True):
     index: int
     # True while the full list is still being sent.
     is_listing: bool = False
-    # The last address that was sent. It is set only if the reader has received just a
-    # part of the full list, or just a part of the changes in the log entry ``index +
-    # 1``.
+    # The last address that was sent, if the last page stopped partway through the full
+    # list or through one log entry's changes. That entry is ``index + 1``. The next
+    # page continues after this address. Otherwise the field is None.
     after: Key | None = None
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """The services that a reader gets. Both fields hold names and ``*`` prefixes."""
+    """Selects the services that are exported to one reader.
+
+    A service must match both what the reader asks for (``wanted``) and what it may see
+    (``permitted``). Both fields hold names, or prefixes such as ``shop-*``.
+    """
 
     wanted: tuple[str, ...]
     permitted: tuple[str, ...]
@@ -111,8 +117,9 @@ class ExportPages:
         The catalog must already have reached the index ``cursor.seen``.
         """
         index, digest = self._catalog.index, scope.digest()
-        # A changed digest makes the export send the full list again. That is needed
-        # after each schema upgrade that adds data to the export.
+        # After a schema upgrade that adds data to the export, readers need the full
+        # list again. So append one "+" to the digest for each such upgrade. Older
+        # cursors then no longer match, and the export starts over.
         rules = self._catalog.rules
         digest += "+" * (rules.exports_held_back + rules.exports_schemes)
         if cursor and (cursor.cluster_id, cursor.scope) == (cluster_id, digest):
@@ -172,7 +179,12 @@ class ExportPages:
         return Page([*found.values()], cursor, is_first=False, is_complete=is_complete)
 
     def _is_overtaken(self, found: Container[Key], index: int) -> bool:
-        """True if an election candidate in ``found`` changed after ``index``."""
+        """True if a page may show an inconsistent leader (rule 5 at the top).
+
+        ``found`` holds the page's addresses. The result is True if one of them changed
+        after ``index``, and its service elects a leader. It is also True if the changes
+        since ``index`` are no longer known.
+        """
         if index == self._catalog.index:
             return False
         if (later := self._watch.since(index)) is None:
@@ -183,8 +195,9 @@ class ExportPages:
     def _cut_off(self, name: str) -> list[Key]:
         """Return the addresses of a service's ejected instances.
 
-        Ejected instances are listed in panic mode, and any change to the service can
-        start or end that mode.
+        These addresses are exported again with any change to the service. The reason is
+        that ejected instances are listed if the service has no others ("panic mode").
+        So a change to another instance can list or unlist them.
         """
         service = self._catalog.instances.service(name)
         if service is None or not service.cut_off:

@@ -14,7 +14,10 @@ def source_of(catalog: Catalog, name: str) -> str:
 
 
 def refuse_copy(catalog: Catalog, service_id: str) -> None:
-    """Raise RemoteInstance for the id of a copy, if only a link may write it."""
+    """Raise RemoteInstance if the id belongs to a linked datacenter.
+
+    Only the link to that datacenter may write a registration with such an id.
+    """
     if (there := datacenter_of(service_id)) and catalog.failovers.has_link(there):
         raise RemoteInstance(f"the instance {only_its_link(there)}")
 

@@ -1,4 +1,8 @@
-"""Reads and changes a sync's reserved names, within a client's permissions."""
+"""Reads and changes the service names that a sync has reserved.
+
+A sync reserves a name for one part of its source, such as a Kubernetes namespace. That
+part is the name's *owner*. A client can work only with names that it may register.
+"""
 
 from collections.abc import Callable, Mapping
 
@@ -37,7 +41,10 @@ class NameReserver:
         self._deadline_s = deadline_s
 
     def owners(self) -> dict[ServiceName, str]:
-        """Map each reserved name that the client may register to its owner."""
+        """Return the sync's reservations, as {service name: owner}.
+
+        Names that the client may not register are left out.
+        """
         owners = self._context.catalog.reservations.of(self._sync)
         return {name: owner for name, owner in owners.items() if self._covers(name)}
 

@@ -30,9 +30,10 @@ MIN_FAILURES = 3
 # A further condition for blaming a host or zone: either most of its instances fail, or
 # its failure rate is at least this multiple of the rate elsewhere.
 MIN_FACTOR = 2
-# A host or zone with more than this share of all instances is blamed only if most of
-# its instances fail. Reaching ``MIN_FACTOR`` is not enough for such a large host or
-# zone, since it would have most of the failures anyway.
+# If a host or zone has more than this share of all instances, it would have most of the
+# failures even if it were not their cause. So a failure rate of ``MIN_FACTOR`` times
+# the rate elsewhere is not enough to blame it. It is blamed only if most of its
+# instances fail.
 NEARLY_ALL = 0.8
 
 

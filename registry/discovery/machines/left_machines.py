@@ -1,9 +1,9 @@
 """A leader task that removes the records of machines that have left.
 
-The record of such a machine has the annotation ``LEFT``. The record is kept while it
-still applies to an instance, because without the record that instance would be listed
-again. When no such instance is left, the record is removed, and a new machine can use
-the address.
+The record of such a machine has the annotation ``LEFT``, and keeps the machine's
+instances off the list. If it were removed at once, those instances would be listed
+again. So the record is removed only when none of them is registered any more. A new
+machine can then use the address.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ _log = structlog.stdlib.get_logger("registry")
 
 
 def is_vacant(catalog: Catalog, record: Registration) -> bool:
-    """True if a record applies to no instance."""
+    """True if no instance of the record's services runs on the record's machine."""
     guests = catalog.instances.on_machine(record)
     return not any(matches(record.tags, each.registration.name) for each in guests)
 

@@ -92,7 +92,11 @@ class MachineList:
         )
 
     async def usage(self, machine: Machine) -> Usage:
-        """Count the instances on a machine that the method ``after`` has yielded."""
+        """Count a machine's listed, unhealthy, ejected and lost instances.
+
+        ``machine`` must come from the method ``after``, which collects the lost
+        instances.
+        """
         catalog, instances = self._catalog, machine.instances
         names = {n for r in machine.records for n in r.shown.registration.machine}
         lost = {
@@ -122,10 +126,13 @@ class MachineList:
 def _listed_under(registration: Registration) -> Sequence[str]:
     """Return the machine names under which an instance appears in the list.
 
-    An instance can give several names for its machine. If the first is a host name, the
-    others are addresses of the same machine, and only the first is returned. If the
-    first is an IP address, it may belong to a proxy, so all names are returned. A copy
-    has exactly one machine, which its sync supplies.
+    A copy has exactly one machine, which its sync supplies. Any other instance can give
+    several names for its machine:
+
+    - If the first is a host name, only that name is returned. The others are just
+      addresses of the same machine.
+    - If the first is an IP address, it may be a proxy's address instead of the
+      machine's. So the other names are returned too, except loopback addresses.
     """
     if registration.copy is not None:
         return (host_value(site_of(registration)),)

@@ -36,9 +36,10 @@ _MAX_LOOKED_AT = 1_000
 AT_ONCE = 1_000
 # The id suffix of a record that puts a machine into maintenance.
 MAINTENANCE = "/maintenance"
-# An annotation that lists, separated by spaces, the services that a record's writer may
-# register. It is set if the record applies to fewer services than that. The
-# annotation's name is stored in the log, so it must not change.
+# The name of an annotation on a machine record. Its value lists the services that the
+# client that wrote the record may register, separated by spaces. The annotation is set
+# if the record itself covers just some of those services. This name is stored in the
+# log, so it must not change.
 WRITER = "machine.writer"
 
 
@@ -143,7 +144,10 @@ async def machine_named(catalog: Catalog, name: str, sees: Sees, lane: Lane) -> 
 async def nodes_at(
     catalog: Catalog, word: str, sees: Sees, lane: Lane, limit: int
 ) -> list[Machine]:
-    """Return up to ``limit`` machines whose address, but not name, is ``word``."""
+    """Return up to ``limit`` machines that have the address ``word``.
+
+    A machine whose name is ``word`` is left out.
+    """
     records = (each.registration for each in catalog.machines.find(word))
     wanted = host_value(word)
     names = sorted({host_value(r.machine[0]) for r in records} - {wanted})
@@ -160,9 +164,11 @@ async def nodes_at(
 async def machines_known_as(
     catalog: Catalog, word: str, sees: Sees, lane: Lane, limit: int = 5
 ) -> list[Machine]:
-    """Return the machine named ``word``, and up to ``limit`` machines at that address.
+    """Return the machines that have ``word`` as their name or address.
 
-    If no record matches, ``word`` still counts as a machine while instances run on it.
+    The machine with that name comes first, followed by up to ``limit`` machines with
+    that address. If no machine record matches, but instances run on a host called
+    ``word``, that host is returned as a machine.
     """
     named = await machine_named(catalog, word, sees, lane)
     others = await nodes_at(catalog, word, sees, lane, limit)
@@ -209,11 +215,14 @@ def addresses_in(records: Iterable[Registration]) -> list[str]:
 def record_request(
     name: str, services: Collection[str], addresses: Iterable[str] = ()
 ) -> RegistrationRequest:
-    """Return a machine record's basic request, for the calling code to complete.
+    """Build the request that registers a machine record, without any checks.
 
-    If that code adds probed checks, it must also set ``initial_status`` to starting.
-    The first address is the main one. A loopback address identifies no machine, so
-    instances at a loopback address do not count as being on this machine.
+    The calling code can add further fields. If it adds probed checks, it must also set
+    ``initial_status`` to starting.
+
+    The first of ``addresses`` is the machine's main address. A loopback address
+    identifies no machine, so instances at a loopback address do not count as being on
+    this machine.
     """
     hosts = [canonical_host(address) for address in addresses if address]
     others = (h for h in hosts if not is_loopback(h) and h != host_value(name))

@@ -64,12 +64,16 @@ class MachineWriter:
     def reached(self, word: str) -> list[Registration]:
         """Like ``records``, plus other records of the machines with this address.
 
-        Any token can attach an address to a machine name, but the address counts only
-        for the services of that token. Another record of the same machine may cover
-        further services. That record is included only if two conditions hold. First,
-        the record has no address of its own. Second, each instance under that record
-        must either belong to a service of the token that attached the address, or run
-        at this address.
+        A machine can have several records, written by different tokens. Suppose that
+        the token T wrote the record that gives a machine the address ``word``. Any
+        token can do that, so the address counts only for T's services.
+
+        Another record of that machine is included if it covers no other services than
+        T's. If it covers more, it is included only if both of these hold:
+
+        - The record has no address of its own.
+        - Each instance that the record applies to belongs to one of T's services, or
+          runs at the address ``word``.
         """
         found = {r.service_id: r for r in self.records(word)}
         for name, services in self._nodes_at(word).items():
@@ -93,10 +97,11 @@ class MachineWriter:
         return [each.registration for each in self._catalog.machines.find(word)]
 
     def _nodes_at(self, word: str) -> dict[str, set[str]]:
-        """Map each machine at this address to the services that the address covers.
+        """Find the machines with the address ``word``, as {machine name: services}.
 
-        The address covers a service only if two clients may register that service: this
-        client, and the client that wrote the address.
+        The services are those that this client may affect through the address. A
+        service is included only if both this client and the client that gave the
+        machine this address may register it.
         """
         found: dict[str, set[str]] = {}
         spellings: dict[str, str] = {}
@@ -111,11 +116,12 @@ class MachineWriter:
         return found
 
     def _names_for(self, word: str) -> list[str]:
-        """Return the machine's name, then its addresses, from trusted records only.
+        """Return the name of the machine known as ``word``, followed by its addresses.
 
-        A record is trusted if the client that wrote it may register all services that
-        the current client may register. Without this rule, a token with few permissions
-        could redirect the maintenance to other services.
+        Only trusted records are used. A record is trusted if the client that wrote it
+        may register all services that the current client may register. Otherwise a
+        token with few permissions could add an address to a machine. The current
+        client's maintenance would then hit services that this token may not touch.
         """
         trusted = [
             r
@@ -129,16 +135,20 @@ class MachineWriter:
         return [others[0].machine[0], *addresses_in((*others, *named)), word]
 
     def maintenance_of(self, word: str, mark: str = "") -> list[RegistrationRequest]:
-        """Return the maintenance records for the machine with this name or address.
+        """Build the records that put the machine known as ``word`` into maintenance.
 
-        The first record covers all services of the client. If other machines have
-        ``word`` as their address, each of them gets a record, too. Each of those
-        records covers only the services that ``_nodes_at`` returns for its machine.
+        ``word`` is a name or an address. The first record is for that machine, and
+        covers all services that the client may register.
+
+        Further machines may have ``word`` as their address. Each of them gets a record
+        too, unless there are more than MAX_AT_AN_ADDRESS. Such a record covers only the
+        services that ``_nodes_at`` returns for its machine.
+
         ``mark`` becomes part of the record ids, so maintenances with different marks do
         not replace each other.
 
-        ``word`` is resolved only once, during this call. So a machine that gets the
-        address later has no maintenance record.
+        ``word`` is looked up only once, during this call. So a machine that gets the
+        address later is not put into maintenance.
         """
         own, *addresses = self._names_for(word)
         first = record_request(own, self._services, addresses)

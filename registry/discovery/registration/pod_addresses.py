@@ -19,9 +19,9 @@ MAX_LOOKED_AT = 8
 async def is_own_address(catalog: Catalog, pod: str, host: str, port: int) -> bool:
     """True if a pod has this address to itself.
 
-    The result is False if both are true: other pods have registered the address, and
-    the address may be that of a node. ``host`` is the IP address from which the pod's
-    request came.
+    ``host`` is the IP address from which the pod's request came. The result is True if
+    no other pod has registered this host and port. Otherwise it is True only if
+    ``host`` is certainly not a Kubernetes node, whose address pods can share.
     """
     keys = list(islice(catalog.instances.addresses.at(host, port), MAX_LOOKED_AT + 1))
     pods = {one.registration.pod for one in map(catalog.shown, keys) if one}
@@ -30,8 +30,9 @@ async def is_own_address(catalog: Catalog, pod: str, host: str, port: int) -> bo
     try:
         async with asyncio.timeout(CONNECT_S):
             _, writer = await asyncio.open_connection(host, KUBELET_PORT)
-    # Only a refused connection proves that there is no kubelet. A timeout may be caused
-    # by a firewall in front of a kubelet.
+    # Every node runs a kubelet, so a refused connection proves that the host is not a
+    # node. Other errors prove nothing. For example, a timeout may be caused by a
+    # firewall in front of a kubelet.
     except OSError as error:
         return isinstance(error, ConnectionRefusedError)
     writer.close()

@@ -340,13 +340,15 @@ class Registrar:
     ) -> tuple[ServiceId, int]:
         """Create or replace a registration. Return its id and the log index.
 
-        - ``may_replace``: whether this registration may end other services'
-          registrations at its address, if addresses are exclusive.
-        - ``is_abandoned``: if it returns True just before the proposal, nothing is
-          registered, and ClientGone is raised.
+        - ``may_replace``: True if this registration may end other services'
+          registrations at its address. It matters if addresses are exclusive.
+        - ``is_abandoned``: is called just before the command is proposed. If it returns
+          True, nothing is registered, and ClientGone is raised.
         - ``permissions``: the services that the token may register, or None for all.
-        - ``user``: see ``budgets.fair_share``.
-        - ``pod``: see ``Register``.
+        - ``user``: returns whose quota the registration counts against, such as a
+          token's name (see ``budgets.fair_share``).
+        - ``pod``: the uid of the Kubernetes pod that the token names, if any. A pod may
+          replace other pods at its own address (see ``Register``).
 
         Raises a subclass of NotReplicated, OutcomeUnknown (with the id to retry under),
         ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
@@ -427,10 +429,11 @@ class Registrar:
         return self._quotas.growing(user, thing, size_bytes, is_return=is_return)
 
     def _without_elected_tag(self, request: RegistrationRequest) -> RegistrationRequest:
-        """Remove the leader tag if it comes from an election.
+        """Remove the leader tag from a request, if an election has added that tag.
 
-        A service's leader may read its own registration and write it back. That must
-        not store the tag permanently.
+        Reads show this tag on the instance that has won its service's election. That
+        instance may read its own registration, and register again with what it has
+        read. The tag must not become a permanent part of the registration that way.
         """
         election = self._catalog.elections.get(request.name)
         if election is None or not election.is_led_by((request.service_id or "",)):
@@ -449,10 +452,14 @@ class Registrar:
         permissions: tuple[str, ...] | None = None,
         user: Callable[[], str] = str,
     ) -> bool:
-        """Create or replace a sync's copy. Without a fence, do a dry run.
+        """Create or replace a registration that a sync makes for an instance.
+
+        ``fence`` proves that the process holds the sync. If it is None, this is a dry
+        run, and nothing is written.
 
         Returns True if the copy is stored but not listed, because the instance has
-        registered itself. Raises like ``register``, or SelfRegistered or SyncHeld.
+        registered itself. Raises the errors of ``register``, SelfRegistered or
+        SyncHeld.
         """
         command = self._command(request, may_replace=False, permissions=permissions)
         service_id = command.service_id
@@ -512,7 +519,13 @@ class Registrar:
     def _needed_permissions(
         self, permissions: tuple[str, ...], request: RegistrationRequest
     ) -> tuple[str, ...]:
-        """Narrow the permissions to those that the catalog needs for this request."""
+        """Return those permissions of the token that the command must carry.
+
+        The catalog needs the permissions for the other services whose names could clash
+        with this registration's names. If another service has used the requested id
+        last, the permission for that service is included, too. The rest is left out, to
+        keep the command small.
+        """
         name = request.name
         if permissions == (name,):
             return ()
@@ -527,10 +540,13 @@ class Registrar:
     def _usable(self, lenient: Check, host: str) -> Check | None:
         """Return a lenient check in a form that can be stored, or None to drop it.
 
-        This method never raises. Lenient checks can be stored only after the upgrade
-        that introduces them is finalized. Until then, the cluster behaves like its
-        previous version: under schema 5 it stores an ordinary check instead, and under
-        schemas 6 and 7 it stores no check.
+        A lenient check is one that heartbeats can overrule. If this replica cannot run
+        the check, it is dropped, so this method never raises.
+
+        Lenient checks can be stored only after the upgrade that introduces them is
+        finalized. Until then, the cluster behaves like its previous version: under
+        schema 5 it stores an ordinary check instead, and under schemas 6 and 7 it
+        stores no check.
         """
         try:
             self._checks.judge(lenient.kind, host)
@@ -642,8 +658,9 @@ class Registrar:
                         service_id, report.finding, deadline_s=deadline_s, name=name
                     )
                 doubt = _no_such_check(report.check, ())
-            # Older versions ignored the field `check`, so an unknown check id gets only
-            # a warning.
+            # The heartbeat names a check that it cannot report on. Warn the client
+            # instead of refusing the heartbeat, because older versions of the registry
+            # accepted such heartbeats: they ignored the field `check`.
             if report.state is not None:
                 warn(f"{doubt}; the heartbeat counts without its status")
                 return 0
@@ -832,9 +849,9 @@ class Registrar:
     def _status_by_checks(self, slot: Slot) -> SetStatus | None:
         """Return a command that sets "unhealthy" if a check is failing, else None.
 
-        This is used when a service reports "healthy". The service's earlier status
-        report took precedence over the check's result, but with the new report that
-        result counts again.
+        This is used when an instance reports that it is healthy again. Until now, the
+        status that the instance had reported overruled its checks. From now on the
+        checks count again, so a failing check must keep the instance unhealthy.
         """
         newest = self._catalog.instances.newest_lease(slot).registration
         failing = failing_probes(newest, self._catalog.results.of(newest.service_id))
@@ -898,9 +915,11 @@ def _no_such_check(sent: str, valid: Sequence[str]) -> str:
 
 
 def _replaces_cause(report: StatusReport, cause: str) -> bool:
-    """True if a service's "unhealthy" report must replace a check's cause.
+    """True if an instance's report must be stored although its status stays the same.
 
-    If the cause still named the check, the next passing probe would make the instance
-    healthy, although it has reported itself unhealthy.
+    That is so if the instance reports "unhealthy", and the stored reason for that
+    status (``cause``) is not its own report, but for example a failed check. If the
+    check stayed the reason, the next passing probe would make the instance healthy,
+    although it has reported itself unhealthy.
     """
     return report.status is Status.UNHEALTHY and kind_of(cause) not in SAID

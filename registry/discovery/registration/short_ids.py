@@ -1,9 +1,12 @@
 """Finds registrations by their short ids, which work in place of the full ones.
 
-A protocol derives a short id from a registration; several registrations may have the
-same short id. The index is not part of the catalog. It is built when a client first
-sends a text that could be a short id, and is kept up to date from then on. If no client
-uses short ids, it costs nothing.
+A short id is a second id that a protocol computes from a registration. For Eureka, it
+is the id that release 0.2.0 would have given the registration. Several registrations
+may have the same short id.
+
+This module keeps an index from short ids to full ids. The index is not part of the
+catalog. It is built when a client first sends a text that could be a short id, and is
+kept up to date from then on. If no client uses short ids, it costs nothing.
 
 Invariant: while ``_scan`` is None, the index contains every live or ended registration
 that has a short id. It may also contain outdated entries, so a lookup checks each entry
@@ -63,11 +66,14 @@ class ShortIds(Listener):
     async def meant(
         self, sent: str, covers: Callable[[str], bool], *, by_address: bool = False
     ) -> ServiceId | None:
-        """Resolve a sent id to a full id, among the services that ``covers`` allows.
+        """Return the full id of the registration that a client means by ``sent``.
 
-        A live registration takes precedence over an ended one, and a match of the full
-        id over a match of a short id. ``by_address`` means that the request acts on an
-        address, so several ids at one address are not ambiguous. Raises AmbiguousId.
+        ``sent`` is a full id or a short id. Only the services for which ``covers``
+        returns True are searched. A live registration is preferred to an ended one, and
+        a match of the full id is preferred to a match of a short id.
+
+        Raises AmbiguousId if several registrations match. Set ``by_address`` if the
+        request acts on a whole address. Several matches at one address are then fine.
         """
         if self.is_exact(sent, covers):
             return ServiceId(sent)
@@ -80,9 +86,9 @@ class ShortIds(Listener):
         rivals = [r for r in found if catalog.registration(r.service_id)]
         own = next((r for r in found if r.service_id == sent), None)
         if own and any(self._has_run_beside(own, other) for other in rivals):
-            # The registration whose full id was sent has ended. Return its id anyway,
-            # so that a repeated deregistration does not end another instance that has
-            # the sent text as its short id.
+            # ``sent`` is the full id of an ended registration, and also the short id of
+            # another, live instance. Return the ended one. Otherwise a client that
+            # repeats its deregistration would end the other instance.
             return own.service_id
         if rivals:
             chosen = max(rivals, key=lambda r: (r.service_id == sent, r.generation))
@@ -110,7 +116,10 @@ class ShortIds(Listener):
         return gone.position if gone else 0
 
     async def _settle(self) -> None:
-        """Finish building the index. Concurrent and later callers share the work."""
+        """Wait until the index is complete, and help to build it.
+
+        All requests advance the same scan of the catalog, so no work is done twice.
+        """
         if not self._is_used:
             self._is_used = True
             self._context.listen(self)

@@ -1,31 +1,34 @@
 """Decides how long a heartbeat may be delayed, so that several share a log entry.
 
-Everything here about heartbeats also applies to the reports of TTL checks. A client
-that sends the heartbeats of many instances one after another would be slowed by every
-delay. So a heartbeat gets a long delay only if its client paused for a long time before
-sending it, and the delay is a small fraction of that pause. This module reads no clock:
-the calling code passes the time.
+A delay does no harm to a client that sends one heartbeat every few seconds. But a
+script that sends the heartbeats of many instances, one after another, would be slowed
+by every delay. So we measure each client's *pause*: the time from our last response to
+its next heartbeat. A heartbeat gets a long delay only after a long pause, and the delay
+is a small fraction of that pause.
 
 1. A client is identified by its connection if that connection has had a response
    before, and otherwise by its address. But a script may keep one connection per
-   instance. So an address that has sent a series of heartbeats (rule 3) counts as one
-   client. The exception is an address whose heartbeats overlap in time, which shows
-   that several clients share it.
-2. The pause that counts is the shorter of the client's last two pauses. So when a
-   script wakes up to send all its heartbeats, even its first heartbeat is not delayed.
-   A new client, or a client with a heartbeat still in flight, counts as not having
-   paused.
-3. A *row* is a few heartbeats that each follow right after the previous response, and
-   so come from one sender. For some minutes after a row, the client counts as not
-   pausing. Each further heartbeat of the row also lowers the address's count of
-   overlaps by one. A *series* is a row, or a longer run of heartbeats without a long
-   pause.
-4. A client with several instances may send its heartbeats to the replicas round-robin.
-   To each replica, its pauses then look longer by a factor of the number of replicas.
-5. A connection counts as not having paused if two successive heartbeats on it each
-   arrive right after a response was sent to the connection's address. Such a connection
-   belongs to a script, even if other clients share the address.
+   instance. So if an address has sent a series of heartbeats (rule 3), all its
+   connections count as one client. That does not apply if heartbeats from the address
+   overlap in time, which shows that several clients share it.
+2. We use the shorter of the client's last two pauses. So when a script wakes up to send
+   all its heartbeats, even its first heartbeat gets no long delay. A new client counts
+   as not having paused, and so does a client that still waits for a response.
+3. A *row* is a few heartbeats that each arrive right after the previous response, which
+   shows that they come from one sender. For some minutes after a row, the client counts
+   as not pausing. Each further heartbeat of the row also lowers the address's count of
+   overlapping heartbeats (rule 1) by one. A *series* is a row, or a longer run of
+   heartbeats without a long pause.
+4. A client with several instances may send its heartbeats to the replicas in turn. With
+   three replicas, its pauses then look three times as long to each replica. So we allow
+   for the number of replicas.
+5. A script can share its address with other clients. We recognize its connection by the
+   timing: twice in a row, a heartbeat arrives on it right after we have sent a response
+   to that address. Such a connection counts as not having paused.
 6. On a nearly idle replica no heartbeat is delayed, as batching would save little.
+
+The same rules apply to the reports of TTL checks. This module reads no clock: the
+calling code passes the time.
 """
 
 from collections import OrderedDict, deque
@@ -45,17 +48,19 @@ PAUSE_SHARE = 1 / 12
 # A client is sending back to back (a "row", rule 3) after ROW consecutive pauses that
 # are each shorter than QUICK_S.
 ROW, QUICK_S = 3, 0.1
-# An address is treated as one script (a "series", rule 3) after this many consecutive
-# heartbeats without a long pause. Independent instances on one host seldom reach this
-# number, unless there are dozens of them.
+# If an address sends this many heartbeats with no long pause between them (a "series",
+# rule 3), we assume that one script sends them all. Independent instances on one host
+# seldom reach this number, unless there are dozens of them.
 SERIES = 6
-# A heartbeat counts as following a response immediately if it arrives within this time
-# after the response (rule 5 in the module's docstring).
+# If a heartbeat arrives within this time after our last response to its address, we
+# assume that its sender was waiting for that response (rule 5 in the module's
+# docstring).
 FOLLOWS_S = 0.005
-# The cap on ``Pace.overlaps``, which counts the overlapping heartbeats from one
-# address. The address counts as shared by several clients while that count is above 0.
-# Heartbeats that are sent back to back lower the count. The cap is high enough that the
-# count of a busy shared address does not reach 0 by chance.
+# The maximum of the counter ``Pace.overlaps``, which tells whether several clients
+# share an address. The counter rises when a heartbeat arrives while another one from
+# that address is unanswered. It falls when heartbeats arrive back to back. At 0, the
+# address no longer counts as shared. The maximum is high enough that a busy shared
+# address does not reach 0 by chance.
 MAX_OVERLAPS = 8
 # How long we remember that a client sent heartbeats in quick succession (a "row" or
 # "series", rule 3 in the module's docstring), or that its heartbeats overlapped.
@@ -84,12 +89,16 @@ class Pace(msgspec.Struct, gc=False):
     in_row_until_s: float = -inf
     in_series_until_s: float = -inf
     shared_until_s: float = -inf
-    # Until this time, the connection's heartbeats use the shared sender IN_A_ROW, which
-    # skips the bookkeeping.
+    # Until this time, we assume that the connection keeps sending back to back, and do
+    # not measure its pauses. Its heartbeats use the sender IN_A_ROW meanwhile.
     busy_until_s: float = -inf
 
     def arrived(self, now_s: float, long_pause_s: float) -> float:
-        """Record a heartbeat, and return the client's effective pause (rule 2)."""
+        """Record a heartbeat, and return how long the client paused before it.
+
+        The result is the shorter of the last two pauses, or 0 if the client counts as
+        not having paused (rules 2 and 3 in the module's docstring).
+        """
         self.unanswered += 1
         if self.unanswered > 1:
             self.shared_until_s = now_s + REMEMBERED_S
@@ -119,8 +128,8 @@ class Sender(msgspec.Struct, gc=False):
     """The client that sent one heartbeat or TTL check report."""
 
     address: str
-    # The timing of this connection's heartbeats. It is a new, empty `Pace` if the
-    # connection does not identify the client.
+    # The timing of the heartbeats on this connection. A proxy's connection carries the
+    # requests of many clients, so each of its requests gets a new, empty `Pace`.
     connection: Pace
     # The timing of this address's heartbeats, set when the heartbeat arrives. While it
     # is None, ``answered`` does nothing.

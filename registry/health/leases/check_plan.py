@@ -200,8 +200,9 @@ def _plan(
         successes=max(1, check.successes or settings.successes),
         expected_status=check.expected_status,
         lease_s=lasts_s,
-        # This is None if the registration has only a ``health_endpoint``. The check for
-        # such an endpoint is built on demand, and need not stay in memory.
+        # This is None if the registration has just a ``health_endpoint``. The argument
+        # ``check`` is then a temporary object, built from that endpoint, and the plan
+        # need not keep it in memory.
         check=named or registration.check,
         origin=registration.origin,
     )

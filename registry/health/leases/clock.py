@@ -21,10 +21,12 @@ from math import inf
 # A gap between two observations that is longer than this does not count as lease time.
 LONGEST_SPAN_S = 0.25
 
-# The longest time that an outage can go unnoticed, and so the most time that the clock
-# may have counted by mistake. A leader without a majority steps down after 0.55 s, and
-# followers notice its silence 0.35 s later. A leader with longer Raft timeouts would
-# step down too late, so it appends a log entry as a test. The outage is then noticed
+# The most time that the clock can count by mistake. It is the longest time that an
+# outage can go unnoticed: a leader that has lost its majority steps down after 0.55 s,
+# and the followers notice its silence 0.35 s later.
+#
+# With longer Raft timeouts, the leader would step down too late for this limit. Such a
+# leader therefore appends a test entry to the log. The replicas notice the outage
 # because that entry does not commit.
 MAX_OWED_S = 1.0
 
@@ -77,10 +79,11 @@ class LeaseClock:
             self._value_s += span_s - paid_s
             self._counted_s = now_s
         elif not able and self._counted_s is not None:
-            # The time since the last observation does not count. But the outage may
-            # have begun earlier, in time that was already counted. That time becomes a
-            # debt (``_debt_s``). A new debt is not added to an old one, since no time
-            # is counted while there is a debt.
+            # There is an outage, so do not count the time since the last observation.
+            # The outage may have begun even earlier, in time that we have already
+            # counted. Store that time in ``_debt_s``, so that the clock later stands
+            # still for as long. Take the larger of the old and the new debt, not their
+            # sum, because no time is counted while there is a debt.
             ago_s = unnoticed_s - (now_s - self._counted_s)
             self._debt_s = max(self._debt_s, min(self.max_owed_s, ago_s))
         self._able = able

@@ -99,7 +99,11 @@ class LeaseClockFeed:
         self._lease_clock.observe(now_s, able=able, unnoticed_s=unnoticed_s)
 
     def _note_commit(self, now_s: float) -> None:
-        """Update ``LeaseClock.write_s``. A write takes as long as two commits."""
+        """Record how long the last commit took, and estimate the time of a write.
+
+        If slow commits are the norm, ``LeaseClock.write_s`` is set to the duration of
+        two commits, which is how long a write takes. Otherwise it is set to 0.
+        """
         slow, took_s = self._slow, now_s - self._moved_s
         if COMMITS_S <= took_s <= SLOWEST_COMMIT_S:
             slow.append((now_s, took_s))

@@ -238,16 +238,18 @@ class LeaseExpiry(Listener):
             return 0.0
         lease_now_s, spare_s = self._lease_clock.read(now_s), inf
         wall_age_s = (self._clock.wall_ms() - lease.heartbeat_ms) / 1000
-        # Check all countdowns, and not only the one that seems to end first. After a
-        # restart, this replica may have their order wrong.
+        # The lease and each of its named checks have their own countdown. Check all of
+        # them, because after a restart this replica may be wrong about which one ends
+        # first.
         for countdown in self._leases.countdowns(lease):
             index = countdown.position >> POSITION_BITS
             age_s = lease_now_s - self._apply_times.at(index)
             if age_s + self._lease_clock.max_owed_s >= steady_s:
-                # Since the countdown began, this replica has restarted or its lease
-                # clock has stopped. So the leader may have counted more time than this
-                # replica. Rely on the wall clock, unless the wall clock is clearly
-                # wrong.
+                # ``age_s`` may be too low: since the countdown began, this replica has
+                # restarted or its lease clock has stopped, while the leader may have
+                # kept counting. So rely on ``wall_age_s``, the age by the wall clock.
+                # If that is clearly wrong, or does not belong to this countdown, do not
+                # delay the heartbeat.
                 is_wrong = wall_age_s < age_s - MAX_SKEW_S
                 if is_wrong or countdown.position != lease.renewed_at:
                     return 0.0

@@ -97,7 +97,10 @@ class ExpiryQueue:
         return self._deadlines.next_s()
 
     def take_due(self, now_s: float, max_leases: int) -> list[ServiceId]:
-        """Examine the leases at the queue's front; remove and return the due ones."""
+        """Remove and return up to ``max_leases`` leases whose time has run out.
+
+        A lease that turns out to have time left is put back into the queue.
+        """
         return self.still_due(self._deadlines.pop_due(now_s, max_leases), now_s)
 
     def still_due(self, service_ids: list[ServiceId], now_s: float) -> list[ServiceId]:

@@ -46,8 +46,9 @@ LOOK_EACH_MS, FORGET_EACH_MS = 10_000, 300_000
 MAX_VERSIONS, MAX_KEPT = 16, 50_000
 # Approximate memory use of a version that has calls.
 VERSION_BYTES = 2_050
-# At most this many NoteVersions commands wait to be added to the charts. Beyond that,
-# the oldest command is dropped. This happens only while the log is replayed.
+# Call counts arrive in NoteVersions log commands, and wait in a queue until they are
+# added to the charts. This is the queue's maximum length. A full queue drops its oldest
+# command, which happens only while the log is replayed.
 MAX_WAITING = 200
 # The rate of the current minute is averaged over at least this time.
 MIN_WINDOW_MS = 10_000
@@ -102,9 +103,10 @@ class LastHour(Listener):
         self._known_ms = self._clock.wall_ms()
         self._services: dict[str, dict[str, _Version]] = {}
         self._kept = 0
-        # Once any service has been evicted, a newly added service may be an evicted one
-        # that has returned. So a new service's metrics count as unknown up to the
-        # minute in which it was added.
+        # True once the charts of any service have been dropped to save memory. From
+        # then on, a service that looks new may be one whose charts were dropped. So its
+        # metrics count as unknown up to the minute in which it was added.
+        # ``_unknown_until`` holds that minute for each such service.
         self._has_evicted = False
         self._unknown_until: dict[str, int] = {}
         # The minute in which the instances were first counted; None before that.
@@ -139,7 +141,8 @@ class LastHour(Listener):
         while True:
             now_ms = self._clock.wall_ms()
             at_ms = now_ms - now_ms % LOOK_EACH_MS + LOOK_EACH_MS
-            # The upper bound ends the wait if the wall clock is set back.
+            # Wait until ``at_ms``. If the wall clock is set back, ``at_ms`` can be more
+            # than LOOK_EACH_MS away. Then stop waiting, too.
             while now_ms < at_ms <= now_ms + LOOK_EACH_MS:
                 await self._add_waiting()
                 await wait_for_event(
@@ -150,7 +153,11 @@ class LastHour(Listener):
             await self._last_minute.forget_old()
 
     async def look(self, at_ms: int) -> None:
-        """Record the instance counts and outages, with a time just before ``at_ms``."""
+        """Take one sample for the charts: count the instances, and update the outages.
+
+        If ``at_ms`` is exactly the start of a minute, the counts belong to the minute
+        that has just ended.
+        """
         is_set_back, self._looked_ms = at_ms < self._looked_ms - MINUTE_MS, at_ms
         if is_set_back or not self._context.view().caught_up:
             self.restored()
@@ -214,14 +221,19 @@ class LastHour(Listener):
         return canary_of(policies.in_force(name), policies.release(name))
 
     async def _present(self, name: str) -> dict[str, _Present]:
-        """Count the instances of a service, without building its view."""
+        """Count the listed instances of each version of a service.
+
+        This reads the stored instances directly, and does not make the catalog build a
+        ``ServiceView``.
+        """
         found: dict[str, _Present] = {}
         service = self._catalog.instances.service(name)
         if service is None or is_remote(name):
             return found
-        # An instance's registration time is reset when it registers again, even with
-        # the same version. So if a service is new to the charts, its versions are dated
-        # by ``began_ms`` instead of the registration time.
+        # Choose how to tell when a version first appeared. The registration time can be
+        # too late, because it is reset when an instance registers again, even with the
+        # same version. So if the service is new to the charts, use ``began_ms``, which
+        # also considers since when the instance has had its status.
         is_known = any(v.first_ms for v in self._services.get(name, {}).values())
         panics = self._catalog.is_panic(name)
         async for part in self._lane.slices(list(service.shown.values())):
@@ -397,9 +409,10 @@ def _late_ms(one: Counted) -> int:
 
 
 def _note_listed(version: _Version, minute: int, listed: int) -> None:
-    """Record a minute's number of listed instances, if that number has changed.
+    """Record how many instances a version lists in a minute, if that has changed.
 
-    The older changes are trimmed, but always cover the last hour.
+    Up to MINUTES earlier changes are kept. There is at most one change per minute, so
+    they cover the last hour.
     """
     before = [one for one in version.listed if one[0] < minute][-MINUTES:]
     is_change = listed != (before[-1][1] if before else 0)

@@ -113,7 +113,11 @@ class PastOutages(Listener):
                     self._end(name, self._changed_ms(name))
 
     def _is_stored(self, name: str) -> bool:
-        """True if the stored outage alone shows that the service is down."""
+        """True if the catalog's outage record is enough to know that a service is down.
+
+        The record is not enough if the service is allowed to be empty, or is failed
+        over.
+        """
         catalog = self._catalog
         is_down = name in catalog.outages.down and not catalog.may_be_empty(name)
         return is_down and catalog.failovers.get(name) is None

@@ -17,7 +17,10 @@ MINUTE_MS, MINUTES = 60_000, 60
 # The ring buffer has spare slots, as another replica's clock may already be in the next
 # minute.
 _SLOTS = MINUTES + 2
-# The offset of each column in the array. A latency of 0 means unknown.
+# All values are stored in one flat array. It has four sections with one slot per
+# minute, followed by the latency histogram of the newest minute. These constants are
+# the offsets at which the sections begin. In the section _P95, 0 means that the latency
+# is unknown.
 _CALLS, _ERRORS, _GIVEN_UP, _P95, _HISTOGRAM = range(0, 5 * _SLOTS, _SLOTS)
 _NO_LATENCIES = array("f", [0] * len(BUCKETS))
 _EMPTY = array("f", [0] * _HISTOGRAM) + _NO_LATENCIES
@@ -82,9 +85,10 @@ class Minutes(msgspec.Struct, gc=False):
         return percentile_ms({bucket: n for bucket, n in each if n}, 0.95) or 0
 
     def counts_from(self, minute: int) -> list[array[float]]:
-        """Return the calls, errors and given-up calls of each minute from ``minute``.
+        """Return the counts per minute, from ``minute`` up to the newest minute.
 
-        This is much faster than calling ``of`` for each minute.
+        The result has three arrays: the calls, the errors, and the calls that the
+        caller gave up on. This is much faster than calling ``of`` for each minute.
         """
         slot, count = minute % _SLOTS, max(0, self.newest - minute + 1)
         rings = (self._values[at : at + _SLOTS] for at in (_CALLS, _ERRORS, _GIVEN_UP))
