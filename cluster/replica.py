@@ -1,8 +1,14 @@
 """The interface of one replica: propose, wait, read the status, and stop.
 
-Commands pass through a batcher (group commit) and a Raft node to a ledger, which skips
-duplicate batches and applies the commands to the user's state machine. A command that
-was refused, or has an unknown outcome, is tried again until the caller's deadline.
+A proposed command passes through three parts:
+
+1. The batcher collects commands into one batch (group commit).
+2. The Raft node replicates the batch as a log entry.
+3. The ledger skips duplicate batches, and applies the commands to the application's
+   state machine.
+
+If a proposal is refused or its outcome is unknown, the command is tried again until the
+caller's deadline.
 """
 
 import asyncio
@@ -157,7 +163,10 @@ class Replica:
     # -- NodeEvents
 
     def leader_changed(self) -> None:
-        """Propose the batch in flight again: the former leader may have lost it."""
+        """Propose our unconfirmed batch of commands again, to the new leader.
+
+        The former leader may have lost that batch.
+        """
         if self._batcher is not None:
             self._batcher.leader_changed()
 
@@ -168,17 +177,21 @@ class Replica:
         self._waiters.reached(index)
 
     def ticked(self) -> None:
-        """React to the state of the Raft node, after each of its ticks.
+        """Do the periodic work; called after each timer tick of the Raft node.
 
-        This starts or stops the leader-only tasks, and fails the waiting callers if no
-        more entries can arrive. It also drives the agreement on a schema, and starts
-        the task that makes a joining replica a voter.
+        - Start or stop the tasks that run only on the leader.
+        - Fail the waiting callers if no more log entries can reach this replica.
+        - Tell the batcher if its next batch should switch the cluster to a newer
+          schema.
+        - If this replica is joining, start the task that makes it a voter.
         """
         node = self._running()
         leads = node.core.is_leader and node.core.applied_term == node.core.term
         self.leadership.update(is_leading=leads and not self._stopping)
         if node.removal.is_removed:
-            # The leader's answer to the last batch may still be on its way.
+            # This replica was removed, but the leader's answer to our last batch of
+            # commands may still be on its way. So the callers of that batch are failed
+            # only after LAST_ANSWER_S.
             is_over = node.removal.has_lasted(LAST_ANSWER_S)
             self._refuse_callers(self._removed(), in_flight=is_over)
         elif self._is_last_one(node):
@@ -259,11 +272,14 @@ class Replica:
     async def propose(
         self, command: bytes, *, deadline_s: float, schema: int = 1
     ) -> Applied[bytes]:
-        """Replicate ``command``; return once it was applied here.
+        """Replicate ``command``, and return once this replica has applied it.
 
-        ``deadline_s`` is in the event loop's time, and ``schema`` is the one that the
-        command needs. Raises a subclass of Refused if the command is certainly not in
-        the log, else OutcomeUnknown.
+        ``deadline_s`` is a time on the event loop's clock. ``schema`` is the schema
+        version that the command needs.
+
+        If the command fails, the exception says whether it may still take effect. A
+        subclass of Refused means that the command is certainly not in the log.
+        OutcomeUnknown means that it may be in the log.
         """
         batcher = await self._writable(schema, deadline_s)
         return await batcher.propose(command, deadline_s)
@@ -281,7 +297,11 @@ class Replica:
         return await batcher.propose_all(commands, deadline_s, withdrawn)
 
     async def _writable(self, schema: int, deadline_s: float) -> Batcher:
-        """Return the batcher once commands of this schema may be proposed."""
+        """Wait until commands may be proposed, and return the batcher for them.
+
+        That requires that this replica has started, and that the cluster has agreed on
+        ``schema`` or a newer one. Raises DiskLow if our disk is low on space.
+        """
         batcher = await self._started(deadline_s)
         if awaits_schema(self._running()):
             await self.barrier(deadline_s=deadline_s)
@@ -300,8 +320,9 @@ class Replica:
         """
         batcher = await self._started(deadline_s)
         index = (await batcher.barrier(deadline_s)).index
-        # After a restart that is followed by an election, this replica counts as caught
-        # up only once it has applied one more entry. Wait for that.
+        # The barrier's entry is applied, but this replica may not count as caught up
+        # yet. If it has restarted and an election has followed, it must first apply one
+        # more log entry. Wait for that.
         while not self.glance().caught_up:
             if asyncio.get_running_loop().time() >= deadline_s:
                 if not awaits_schema(self._running()):
@@ -311,11 +332,14 @@ class Replica:
         return index
 
     async def read_barrier(self, *, deadline_s: float) -> int:
-        """Like ``barrier``, but try Raft's ReadIndex first, which writes no log entry.
+        """Like ``barrier``, but avoid writing a log entry if possible.
 
-        ReadIndex does not wait for the commands that are queued in this replica's
-        batcher. If it does not succeed quickly, this falls back to ``barrier``. It also
-        falls back if this replica has not caught up yet.
+        This first tries Raft's ReadIndex: it asks the leader for its commit index, and
+        waits until this replica has applied that index. ReadIndex does not wait for the
+        commands that are queued in this replica's batcher.
+
+        This method falls back to ``barrier`` if ReadIndex does not succeed quickly, or
+        if this replica has not caught up yet.
         """
         await self._started(deadline_s)
         now_s = asyncio.get_running_loop().time()
@@ -341,7 +365,10 @@ class Replica:
         return None
 
     def answer(self, topic: str, handler: Handler) -> None:
-        """Let ``handler`` answer the requests that members send by ``ask(topic)``."""
+        """Register ``handler`` to answer the requests about ``topic``.
+
+        Members send such requests by calling ``ask`` with the same topic.
+        """
         self._handlers[topic] = handler
 
     async def ask(
@@ -380,11 +407,14 @@ class Replica:
         )
 
     async def _hear_from_all(self, node: RaftNode, deadline_s: float) -> None:
-        """Wait for a frame from each connected member. Raises SchemaNotAgreed.
+        """Check that each connected member is really reachable.
 
-        A connection stays open for seconds after the member was partitioned. A
-        partitioned member would miss the agreement on the new schema, and keep serving
-        requests by the former schema's rules.
+        This waits for a new message from each of them, and raises SchemaNotAgreed if a
+        member is still silent at the deadline.
+
+        An open connection is no proof, since it stays open for seconds after the member
+        was partitioned. A partitioned member would miss the agreement on the new
+        schema, and keep serving requests by the former schema's rules.
         """
         loop = asyncio.get_running_loop()
         began_s = loop.time()
@@ -438,10 +468,13 @@ class Replica:
         return True
 
     def may_apply(self, part: bytes) -> bool:
-        """True if a log entry that is not applied yet may contain the bytes ``part``.
+        """True if a log entry that is yet to be applied may contain ``part``.
 
-        Always True while this replica is joining: it may have lost a disk that held
-        more entries than its log has now.
+        This searches the raw bytes of the unapplied entries. A caller can so find out
+        whether a certain kind of command is still to come, for example after a restart.
+
+        The result is always True while this replica is joining. It may have lost a disk
+        that held more entries than its log has now.
         """
         if self._node is None or not self._node.eligibility.may_vote():
             return True
@@ -453,12 +486,13 @@ class Replica:
         return self._ledger.index
 
     def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
-        """Return the present state as the content of a file, piece by piece.
+        """Return a backup file of the present state, as a stream of pieces.
 
-        `offline` reads such files. The file records the wall time ``at_ms``. This
-        method makes a shallow copy of the state. The bulk worker thread then encodes
-        that copy only as fast as the caller reads the pieces. So the whole file is
-        never in memory, and never on our disk.
+        The module `offline` reads such files. The file records the wall time ``at_ms``.
+
+        This method only makes a shallow copy of the state. A background thread (the
+        bulk worker) then encodes that copy, only as fast as the caller reads the
+        pieces. So the whole file is never in memory, and never on our disk.
 
         Raises NoLeader if the replica has not read its disk yet. The iterator raises
         RuntimeError if the replica stops.
@@ -550,7 +584,8 @@ class Replica:
         await self._surroundings.links.close()
         if node is not None:
             await node.write_rest()
-        # Close the bulk worker first: its results may still give work to the log
+        # Close the bulk worker (the thread for snapshots) before the log worker. When
+        # one of its last jobs finishes, the result may still create a job for the log
         # worker.
         await self._surroundings.bulk_worker.close()
         if node is not None:
@@ -630,7 +665,10 @@ def saved(
 
 
 async def _in_pieces(frames: Iterator[bytes], worker: Worker) -> AsyncIterator[bytes]:
-    """Read the frames in the worker, and yield them joined into larger pieces."""
+    """Yield the frames of a backup file, joined into larger pieces.
+
+    ``frames`` is iterated in the thread of ``worker``, not on the event loop.
+    """
 
     def draw() -> bytes:
         piece = bytearray()

@@ -13,14 +13,16 @@ import msgspec
 # index * 256 + the command's offset in the entry.
 POSITIONS_PER_INDEX = 256
 
-# A function that says which commands of a group the caller no longer wants to propose.
-# It returns their offsets in the group. Those commands get the outcome LEFT_OUT. The
-# function must not raise.
+# A callback that lets a caller take back commands that it has passed to
+# ``Replica.propose_all`` as one group. It returns the offsets, within that group, of
+# the commands that the caller no longer wants. Those commands are not proposed, and get
+# the outcome LEFT_OUT. The callback must not raise.
 Withdrawn = Callable[[], Collection[int]]
 LEFT_OUT = b""
 
-# Takes the state machine's snapshot chunks, and returns the chunks to put into a
-# backup. The result may be iterated in any thread.
+# A function that edits the content of a backup. It takes the chunks of the state
+# machine's snapshot, and returns the chunks to put into the backup instead. Its result
+# may be iterated in any thread.
 ChunkEdit = Callable[[Iterable[bytes]], Iterable[bytes]]
 
 
@@ -34,26 +36,32 @@ class StateMachine(Protocol):
     def apply_all(
         self, position: int, commands: list[bytes], answered: list[bytes]
     ) -> None:
-        """Apply the commands of one entry; ``position`` is that of the first command.
+        """Apply the commands of one log entry, and record their outcomes.
 
-        ``answered`` holds the outcomes of the commands that are done already. Skip
-        those commands, and append the outcome of each further command. Append an
-        outcome even for a command that is refused.
+        ``position`` is the log position of the first command in ``commands``.
 
-        If this method raises, it must raise at the same command on every replica. The
-        ledger then records ``ledger.INTERNAL_REFUSAL`` as the outcome of the command
-        that raised, and calls this method again for the rest. MemoryError,
-        RecursionError and UnknownCommand stop the replica instead.
+        Append the outcome of each command to ``answered``, even if the command is
+        refused. If ``answered`` already holds some outcomes, those commands are done:
+        skip them.
+
+        If this method raises, it must raise at the same command on every replica. Its
+        caller (`cluster.ledger`) then records ``ledger.INTERNAL_REFUSAL`` as the
+        outcome of that command, and calls this method again for the remaining commands.
+        But MemoryError, RecursionError and UnknownCommand stop the replica instead.
         """
 
     def applied(self, index: int) -> None:
-        """Make the changes of the entry at ``index`` visible; it is fully applied."""
+        """Called when all commands of the entry at ``index`` have been applied.
+
+        The state machine must now make the changes of that entry visible.
+        """
 
     def agreed(self, schema: int) -> None:
-        """Note that the agreed schema is ``schema``, starting with the next command.
+        """Called with the schema on which the cluster's members have agreed.
 
-        Called at the same log position on every replica, and after each ``restore``. So
-        a new rule can take effect on all replicas at the same position.
+        That schema applies from the next command on. This method is called at the same
+        log position on every replica, and also after each ``restore``. So a rule that
+        comes with a new schema can take effect at the same position on all replicas.
         """
 
     def snapshot(self) -> Iterable[bytes]:

@@ -6,9 +6,10 @@ from typing import NamedTuple
 
 # In ``ClusterView.waiting_for``, this text precedes the names of unreachable peers.
 OUT_OF_REACH = "; out of reach: "
-# The next three codes say why a handshake between two replicas is refused
-# (`cluster.raft.hello`). They also appear in ``ClusterView.degraded``. The first means
-# that this replica was removed from the cluster.
+# REMOVED, OTHER_CLUSTER and OTHER_HISTORY are codes that say why a handshake between
+# two replicas is refused (`cluster.raft.hello`). They also appear in
+# ``ClusterView.degraded``. REMOVED means that this replica was removed from the
+# cluster.
 REMOVED = "removed"
 # A peer's data directory belongs to another cluster:
 OTHER_CLUSTER = "other_cluster"
@@ -54,7 +55,8 @@ class Role(StrEnum):
     """The role that a replica believes it has in its current term."""
 
     LEADER = "leader"
-    # A candidate is also reported as a follower.
+    # Raft's third role, candidate, has no value here. A replica that is running for
+    # election reports itself as a follower.
     FOLLOWER = "follower"
 
 
@@ -125,8 +127,8 @@ class Condition:
     # True while the replica is overloaded, so that its clients wait too long. Always
     # False from older versions.
     is_overloaded: bool = False
-    # The names of the read replicas that are connected to the reporting replica, or
-    # that have recently fallen silent.
+    # The names of the read replicas that are connected to this replica. A read replica
+    # that stopped sending and then disconnected stays in this list for a while.
     readers: tuple[str, ...] = ()
     # The replica's memory limit; 0 while unknown. A member sends it only to read
     # replicas.
@@ -189,8 +191,9 @@ class ClusterView:
     applied_index: int
     commit_index: int
     last_index: int
-    # True once this replica has been the leader, or has had a lag of at most
-    # ``Timing.near_s``, at any time since its start.
+    # True if this replica has been up to date at least once since it started. Up to
+    # date means that it was the leader, or was at most ``Timing.near_s`` seconds behind
+    # the leader.
     caught_up: bool
     # Seconds since the last message from a leader (0.0 on the leader); None if there
     # was no such message. While a disk problem prevents writes to our log, this is
@@ -208,7 +211,8 @@ class ClusterView:
     waiting_code: str = ""
     # True once the disk was read. Before that there is not even an old state to serve.
     recovered: bool = True
-    # The agreed schema: the newest one whose commands may be written. See `upgrade`.
+    # The schema on which the cluster's members have agreed. Commands that need a newer
+    # schema may not be written yet. See the module `upgrade`.
     written_schema: int = 1
     # True if log entries that are not applied here yet may increase ``written_schema``.
     may_schema_rise: bool = False
@@ -222,7 +226,8 @@ class ClusterView:
     # None if the process joined an existing cluster, restarted on existing data, or
     # belongs to a cluster that was restored from a saved state.
     began_empty_s: float | None = None
-    # The voters that our settings omit, or list at an outdated address.
+    # The ids of the voters for which our configured peer list is out of date. Either
+    # the voter is missing from that list, or it has moved to another address.
     outdated_peers: tuple[str, ...] = ()
     # Replicas that keep trying to connect, but are not members.
     non_members: tuple[str, ...] = ()

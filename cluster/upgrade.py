@@ -40,12 +40,16 @@ class SchemaAgreement:
         self._ledger = ledger
         self._schema = schema
         self._waiters = waiters
-        # The schema to which a running ``finalize`` is raising the cluster; 0 while no
-        # ``finalize`` is running.
+        # While ``finalize`` is running, this is the newer schema that it wants the
+        # cluster to switch to. Otherwise it is 0.
         self._final = 0
 
     def raise_to(self, peers: Peers, *, leads: bool) -> int:
-        """Return the schema that the next batch should put in force, or 0 for none."""
+        """Return the newer schema that the cluster should switch to, or 0.
+
+        This replica's next batch of commands proposes the switch. The result is 0 if no
+        switch is due.
+        """
         written = self._ledger.min_schema
         if written >= self._schema:
             return 0
@@ -57,10 +61,11 @@ class SchemaAgreement:
         return common if common > written else 0
 
     async def demand(self, schema: int, peers: Peers, deadline_s: float) -> None:
-        """Raise SchemaNotAgreed unless commands of ``schema`` may be written.
+        """Check that the cluster allows commands that need ``schema``.
 
-        In a new cluster that has no agreed schema yet, this first waits for the
-        agreement. That takes only moments if all members are running.
+        Raises SchemaNotAgreed if the cluster still uses an older schema. If the cluster
+        is new and has not agreed on any schema yet, this first waits for the agreement.
+        That takes only moments if all members are running.
         """
         if peers.missing():
             soon_s = asyncio.get_running_loop().time() + MISSING_FOR_S

@@ -13,9 +13,10 @@ from cluster.status import REMOVED, ClusterView, Role
 SILENT_POLLS = 5
 # A member counts as stale if it has had no contact with its leader for this long.
 STALE_S = 0.6
-# All read replicas prefer the same member as their feeder, until it feeds GROUP read
-# replicas. Only then do they use the next member. This saves work for the leader,
-# because writes that go through the same feeder share log entries.
+# How many read replicas one member should feed before the next member is used. All read
+# replicas prefer the same member as their feeder until it feeds this many. This saves
+# work for the leader: read replicas forward their writes through their feeder, and
+# writes that go through the same feeder share log entries.
 GROUP = 8
 # If several members are equally good feeders, one of them is preferred (see GROUP).
 # Each time a read replica chooses a feeder, it switches to the preferred member with
@@ -30,12 +31,14 @@ class Source:
 
     node_id: str
     view: ClusterView | None = None
-    # ``asked_s`` is when we sent the poll that ``view`` answers. ``polled_s`` is when
-    # we sent our latest poll.
+    # A read replica polls each member for its status, and ``view`` is the last status
+    # that this member returned. ``asked_s`` is when we sent the poll that returned
+    # ``view``. ``polled_s`` is when we sent our latest poll, answered or not.
     asked_s: float = 0.0
     polled_s: float = float("-inf")
     unanswered: int = 0
-    # When we last dialled the addresses that this member reports for other members.
+    # This member's status lists the addresses of the other members. This is when we
+    # last took those addresses as hints for where to dial.
     hinted_s: float = float("-inf")
 
     @property
@@ -61,7 +64,11 @@ class Source:
 
     @property
     def flaws(self) -> tuple[bool, ...]:
-        """The reasons not to choose this member as the feeder, the worst first."""
+        """One flag for each reason not to choose this member as the feeder.
+
+        The most serious reason comes first. So when these tuples are compared, the
+        member with the smaller tuple is the better feeder.
+        """
         view = self.view
         assert view is not None
         return (
@@ -72,9 +79,12 @@ class Source:
         )
 
     def turn(self, me: str) -> tuple[int, str]:
-        """Return a sort key that ranks this member among equally good feeders.
+        """Return a sort key that decides between equally good feeders.
 
-        ``me`` is the name of the read replica that chooses. See GROUP.
+        The member with the smallest key is preferred. The key counts the full groups
+        (see GROUP) of read replicas that this member already feeds, and then breaks
+        ties by node id. ``me`` is the name of the read replica that is choosing a
+        feeder, which is left out of the count.
         """
         readers = self.view.readers if self.view else ()
         others = sum(r.feeder == self.node_id and r.node_id != me for r in readers)

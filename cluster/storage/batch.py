@@ -62,7 +62,9 @@ def proves_synced(data: bytes, bad_offset: int, sequence: int) -> bool:
     """
     place = data.find(MAGIC, bad_offset + 1)
     while place >= 0:
-        # Run the cheap test first: client data may contain the magic bytes many times.
+        # Client data may contain the magic bytes many times, so a match need not be a
+        # batch. Test the cheap header field ``synced_bytes`` first, and only then let
+        # ``read_batch`` compute the checksum.
         if place + HEAD_BYTES <= len(data):
             synced_bytes = _HEAD.unpack_from(data, place)[3]
             if bad_offset < synced_bytes <= place and read_batch(data, place, sequence):

@@ -136,9 +136,10 @@ class DirectoryFiles:
         return status.f_bavail * status.f_frsize
 
     def free_inodes(self) -> int | None:
-        """See Files.
+        """Return the number of free inodes; None if there is no inode limit.
 
-        Btrfs, for example, has no inode limit, and reports a total of 0.
+        A file system without such a limit, for example Btrfs, reports a total of 0
+        inodes.
         """
         status = os.statvfs(self._directory)
         return status.f_favail if status.f_files else None
@@ -177,13 +178,17 @@ class DirectoryFiles:
 
 
 def _allocate(descriptor: int, size: int) -> None:
-    """Make a file occupy ``size`` bytes: by fallocate, or else by writing them.
+    """Make a file occupy ``size`` bytes on the disk.
 
-    With fallocate, ext4, XFS, Btrfs and tmpfs allocate blocks, and overlayfs passes the
-    call on. ZFS only checks that there is room, and makes a sparse file. On old
-    versions of NFS, the C library writes zeros instead, and a compressing file system
-    does not store zeros. So our fallback writes random bytes, which cannot be
-    compressed.
+    This tries fallocate first. It allocates the blocks on ext4, XFS, Btrfs and tmpfs,
+    and overlayfs passes the call on. But it is not enough everywhere:
+
+    - ZFS only checks that there is room, and makes a sparse file.
+    - On old versions of NFS, the C library writes zeros instead, and a compressing file
+      system does not store zeros.
+
+    If fallocate is not available or has not allocated the blocks, this function fills
+    the file with random bytes, which cannot be compressed.
     """
     os.ftruncate(descriptor, 0)
     if sys.platform != "darwin":

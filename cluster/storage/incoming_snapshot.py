@@ -1,7 +1,7 @@
-"""The file of a snapshot that a peer sends.
+"""Writes a snapshot that a peer sends us to a file.
 
 The file has a temporary name until it is complete and verified. This code runs in the
-bulk worker.
+bulk worker, the thread that does the disk work for snapshots.
 """
 
 from collections.abc import Callable
@@ -18,9 +18,11 @@ from cluster.storage.synced_writer import SyncedWriter
 
 
 class IncomingSnapshot:
-    """One received file. Call ``finish`` or ``abort`` at the end.
+    """A snapshot that we are receiving from a peer, and writing to a file.
 
-    A ValueError means that the peer sent wrong data. Our snapshots are then unchanged.
+    Call ``append`` for each piece, and ``finish`` or ``abort`` at the end. If a method
+    raises ValueError, the peer has sent wrong data. Our existing snapshots are then
+    unchanged.
     """
 
     def __init__(
@@ -33,7 +35,11 @@ class IncomingSnapshot:
         check_newer: Callable[[int], None],
         remove_before: Callable[[int], None],
     ) -> None:
-        """``expected`` is the announced cluster id, index, term and size in bytes."""
+        """Prepare to receive a snapshot.
+
+        ``expected`` is what the peer has announced about the snapshot: its cluster id,
+        index, term and size in bytes. ``finish`` compares the file with these values.
+        """
         self._files = files
         self._temporary = temporary
         self._name = name

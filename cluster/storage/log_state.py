@@ -51,7 +51,11 @@ class LogState:
         return self._runs[-1][1] if self._runs else 0
 
     def agrees_with(self, header: SegmentHeader) -> bool:
-        """True if the segment with this header continues the log from this state."""
+        """True if a segment's header records the same state as this object.
+
+        Recovery uses this to check that a segment begins exactly where the previous
+        segment has ended.
+        """
         return (
             (header.term, header.voted_for) == (self.term, self.voted_for)
             and header.commit_index == self.commit_index
@@ -90,7 +94,7 @@ class LogState:
                 runs[:] = [(record.index, record.term)]
 
     def forget_before(self, index: int) -> None:
-        """Forget the terms that have no entry at or after ``index``."""
+        """Drop from ``_runs`` the terms whose entries are all before ``index``."""
         while len(self._runs) > 1 and self._runs[1][0] <= index:
             del self._runs[0]
 

@@ -49,11 +49,12 @@ _MARKER = re.compile(r"newest-([0-9a-f]{16})\.(.*)")
 class Recovered:
     """The content of the log, as read at startup.
 
-    ``entries`` are (command, index, term), in order and without a gap. ``identity`` is
-    None if there was no log. ``commit_index`` is never beyond the last entry.
-    ``torn_bytes`` is the size of an unfinished write, which was truncated.
-
-    If the log is missing, ``lost`` names a file that proves that a log existed.
+    - ``identity`` is None if there was no log.
+    - ``entries`` are (command, index, term), in order and without a gap.
+    - ``commit_index`` is never beyond the last entry.
+    - ``torn_bytes`` is the size of an unfinished write that was cut off the log's end.
+    - ``lost`` is set if there is no log now, although there once was one. It is the
+      name of the `EndMarker` file that the lost log has left behind.
     """
 
     identity: Identity | None
@@ -68,10 +69,11 @@ class Recovered:
 
 @dataclass(slots=True)
 class LiveSegment:
-    """A segment file of the log.
+    """One segment file of the log.
 
-    The file may still contain entries after ``last_index``, but a truncation has
-    removed those from the log.
+    ``last_index`` is the index of the file's last entry that still belongs to the log.
+    The file may contain later entries, but those no longer count: a ``Truncate`` record
+    has removed them from the log.
     """
 
     sequence: int
@@ -131,8 +133,9 @@ class EndMarker:
         except OSError as error:
             if not lacking(error):
                 raise
-            # A shortage such as a full disk is harmless here: an outdated marker is
-            # ignored, and is moved again when the next segment begins.
+            # The marker file could not be updated because of a shortage, such as a full
+            # disk. That is harmless: recovery ignores a marker that names an older
+            # segment, and the marker is updated again when the next segment begins.
             return
         self._names[-1:] = [name]
 
@@ -200,7 +203,11 @@ class Replay:
             raise DiskCorrupt(f"{name}: does not continue the segment before it")
 
     def check_end(self, newest: SegmentHeader) -> None:
-        """Raise DiskCorrupt if the marker shows that a later segment has been lost."""
+        """Raise DiskCorrupt if segments are missing at the end of the log.
+
+        ``newest`` is the header of the last segment on disk. If the `EndMarker` file
+        names a later segment, that segment has been lost.
+        """
         cluster_id = newest.identity.cluster_id
         if later := self.marker.names_later(newest.sequence, cluster_id):
             missing = segment_name(newest.sequence + 1)
@@ -232,7 +239,11 @@ class Replay:
 
 
 def note_records(segments: list[LiveSegment], records: Sequence[Record]) -> None:
-    """Update each ``last_index`` after ``records`` went into the last segment."""
+    """Update the segments' ``last_index`` for newly appended ``records``.
+
+    The records went into the last segment. But a ``Truncate`` or ``Reset`` record also
+    removes entries of earlier segments, and so lowers their ``last_index``.
+    """
     for record in records:
         if isinstance(record, EntryRecord):
             segments[-1].last_index = record.index

@@ -28,7 +28,8 @@ class RetryingWorker:
 
     def __init__(self, worker: Worker) -> None:
         self._worker = worker
-        # The number of the next job to be submitted, and of the next one to be done.
+        # Jobs are numbered from 0. ``_submitted`` is the number that the next submitted
+        # job will get. ``_next`` is the number of the job that must run next.
         self._submitted = 0
         self._next = 0
         # The jobs that wait for a retry, by number, with their callbacks.

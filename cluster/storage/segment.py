@@ -59,7 +59,10 @@ class SegmentContent:
 
     @property
     def torn_bytes(self) -> int:
-        """The size of a torn write after the valid part, without trailing zeros."""
+        """How many bytes an unfinished write has left after the last valid batch.
+
+        Zeros at the end of the file are not counted.
+        """
         return len(self.data[self.valid_bytes :].rstrip(b"\0"))
 
 
@@ -106,12 +109,14 @@ def begin_segment(files: Files, sequence: int, content: bytes) -> AppendFile:
 
 
 def read_segment(files: Files, sequence: int, *, newest: bool) -> SegmentContent:
-    """Read one segment.
+    """Read one segment. ``newest`` is True for the last segment of the log.
 
-    Raises DiskCorrupt if synced data is damaged. Data is considered synced if a later
-    batch says so, or if this is not the ``newest`` segment. Other damage at the end of
-    the newest segment is an unfinished write, which was never acknowledged, and is not
-    an error.
+    Raises DiskCorrupt if data is damaged that had already been synced to disk. An older
+    segment was synced completely. In the newest segment, data counts as synced if a
+    later batch records that it was (see ``proves_synced``).
+
+    Any other damage at the end of the newest segment is an unfinished write. That write
+    was never acknowledged, so it is not an error.
     """
     name = segment_name(sequence)
     data = _read_all(files, name)

@@ -32,10 +32,11 @@ _HEADER, _CHUNK, _TRAILER_KIND = 1, 2, 3
 class SnapshotMeta(msgspec.Struct, frozen=True):
     """Describes a snapshot of the state up to the entry with ``index`` and ``term``.
 
-    ``size_bytes`` is the size of the file, for snapshots on disk. ``joining`` is
-    written only if there are members that do not vote yet. ``history`` has the terms of
-    the log that the snapshot replaces (`cluster.raft.history`); older versions do not
-    write it.
+    - ``size_bytes`` is the size of the file, if the snapshot is on disk.
+    - ``joining`` lists the members that do not vote yet. It is written only if there
+      are such members.
+    - ``history`` summarizes the log that the snapshot replaces, by that log's Raft
+      terms (see `cluster.raft.history`). Older versions do not write it.
     """
 
     index: int
@@ -49,7 +50,11 @@ class SnapshotMeta(msgspec.Struct, frozen=True):
 
     @property
     def member_list(self) -> Members:
-        """A committed list of members, at least as new as the snapshot."""
+        """The list of members that is stored in the snapshot.
+
+        The list is committed. It is the one that was valid at the snapshot's ``index``,
+        or a newer one.
+        """
         return Members(self.epoch, self.members, self.joining or ())
 
     @property
@@ -129,8 +134,9 @@ def read_saved_ends(file: ReadFile) -> SavedMeta:
     payload = file.read_at(max(place, 0) + _FRAME.size, _TRAILER.size)
     if place < 0 or len(payload) < _TRAILER.size:
         raise SnapshotDamaged("the file ends too early")
-    # The chunk count is not verified yet. Cap it, so that ``count + 1`` fits into the
-    # 64-bit frame number even if the count is damaged.
+    # To verify the trailer's CRC we need its frame number, which is the number of
+    # chunks plus 1. But that count comes from the trailer itself, and may be damaged.
+    # Cap it, so that ``count + 1`` still fits into the 64 bits of a frame number.
     count = min(_TRAILER.unpack(payload)[0], meta.size_bytes)
     kind, _ = _read_frame(file, place, count + 1)
     if kind != _TRAILER_KIND:

@@ -56,8 +56,9 @@ class SnapshotStore:
         for name in names:
             if _LEFTOVER.fullmatch(name):
                 files.unlink(name)
-        # A process that crashed may have renamed a snapshot without syncing the
-        # directory.
+        # The previous process may have crashed after it renamed a snapshot, but before
+        # it synced the directory. Sync now, so that a power cut cannot undo that
+        # renaming.
         files.sync_directory()
 
     def newest(self) -> SnapshotMeta | None:

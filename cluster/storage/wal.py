@@ -60,9 +60,9 @@ class Wal:
         # The offset up to which the newest segment is preallocated with zeros.
         self._prepared_bytes = 0
         self._has_loose_end = False
-        # The files of the segments up to this sequence number may already have been
-        # deleted. ``_segments`` still lists those segments until the deletion is
-        # synced.
+        # The sequence number of the last segment whose deletion has begun. The files of
+        # this segment and of all earlier ones may be gone already, although
+        # ``_segments`` still lists a segment until its deletion is synced.
         self._dropped_sequence = 0
         self._failure: BaseException | None = None
         # The size of the log at startup, plus all bytes written since. It never
@@ -108,13 +108,13 @@ class Wal:
         self._guarded(lambda: self._write(records))
 
     def write_identity(self, identity: Identity) -> None:
-        """Return once ``identity`` is on disk, in a new segment."""
+        """Begin a new segment with ``identity`` in its header, and sync it."""
         self._guarded(lambda: self._rotate(identity))
 
     def drop_before(self, index: int) -> None:
-        """Remove the segments with no entry at or after ``index``.
+        """Delete the old segments whose entries are all before ``index``.
 
-        The newest segment is never removed.
+        The newest segment is never deleted.
         """
         self._guarded(lambda: self._drop_before(index))
 

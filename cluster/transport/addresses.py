@@ -12,10 +12,10 @@ from cluster.transport.settings import Address
 
 # The most IP addresses to try for one host name.
 MAX_ADDRESSES = 8
-# The most guessed addresses to keep for one peer, and the number of failed attempts
-# after which a guess is dropped (these take about a minute). A guess is either the host
-# from which the peer connected to us, or an address at which another member reaches the
-# peer.
+# Limits for the guessed addresses of a peer. A guess is either the host from which the
+# peer connected to us, or an address at which another member reaches the peer. We keep
+# at most MAX_GUESSES of them for each peer. A guess is dropped after MAX_TRIES failed
+# attempts to connect, which take about a minute.
 MAX_GUESSES = 4
 MAX_TRIES = 60
 
@@ -97,7 +97,11 @@ class AddressBook:
         return (host, names[0][1]) if names else None
 
     def meet(self, peer: str, host: str) -> None:
-        """Replace a peer's guessed addresses by the host that it connected from."""
+        """Note that ``peer`` has connected to us from ``host``.
+
+        That host, with the peer's known port, replaces all guessed addresses of the
+        peer.
+        """
         address = self.at_host(peer, host)
         if address is not None:
             self._guesses[peer] = {address: 0}
@@ -135,7 +139,11 @@ class AddressBook:
         return list(dict.fromkeys((*self._names(peer), *self._guesses.get(peer, ()))))
 
     def disputed(self, peer: str) -> Address | None:
-        """Return the address in the settings if the peer has announced another one."""
+        """Return the peer's configured address if that may be out of date.
+
+        That is the case if the peer has announced a different address in its handshake.
+        Otherwise the result is None.
+        """
         configured = self._configured.get(peer)
         return None if self._learned.get(peer) in (None, configured) else configured
 

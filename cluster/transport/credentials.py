@@ -78,7 +78,10 @@ class _Certificates:
 
 @dataclass(frozen=True, slots=True)
 class _Offered:
-    """A new certificate, held back until a peer accepts it and none refuses it."""
+    """A new certificate that is still being tested on the peers.
+
+    It replaces the old certificate once a peer has accepted it and no peer refuses it.
+    """
 
     certificates: _Certificates
     # The TLS context for outgoing connections with the new certificate. It also trusts
@@ -154,10 +157,11 @@ class Credentials:
 
     @property
     def flaw(self) -> str:
-        """Why a peer with our CA file would refuse the certificate in use, or "".
+        """Why peers would refuse our current certificate; empty if they would not.
 
-        A peer would refuse it if the certificate was already faulty when we began to
-        use it, or has expired since.
+        This assumes that the peers have the same CA file as we do. There are two cases:
+        the certificate was already faulty when we began to use it, or it has expired
+        since then.
         """
         certificates = self._certificates
         if self._tls is None or certificates is None:
@@ -167,9 +171,10 @@ class Credentials:
 
     @property
     def offered(self) -> tuple[str, ...]:
-        """The kinds (``certificate``, ``key``) of our new, unconfirmed credentials.
+        """The kinds of our credentials that have a new version under test.
 
-        A new credential is unconfirmed until the peers have accepted it.
+        The result contains ``certificate``, ``key``, both, or neither. A new
+        certificate or key stays under test until the peers have accepted it.
         """
         found = {CERTIFICATE: self._offered, KEY: self._offered_keys}
         return tuple(name for name, offer in found.items() if offer is not None)
@@ -382,9 +387,10 @@ def _are_missing(files: tuple[Path, ...]) -> bool:
 
 
 def _stamp(files: tuple[Path, ...]) -> Stamp:
-    """Return a value that changes with the files' content and permissions.
+    """Return a fingerprint that changes with the files' content and permissions.
 
-    The files are small and local, so no thread is needed.
+    This calls ``stat`` directly on the event loop. The files are small and local, so
+    the call needs no worker thread.
     """
     stamp: list[tuple[int, ...]] = []
     for path in files:

@@ -130,7 +130,11 @@ class Dialer:
             self._backoff.reset()
 
     async def _compare_with_settings(self, link: OutgoingLink) -> None:
-        """Set ``has_moved``. A new name for the same IP address is not a move."""
+        """Set ``has_moved`` if ``link`` does not go to the configured address.
+
+        The comparison is by IP address and port. So a peer that has only announced a
+        new host name for the same IP address has not moved.
+        """
         configured = self._book.disputed(self._peer)
         if configured is None:
             self.has_moved = False

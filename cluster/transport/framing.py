@@ -20,10 +20,12 @@ def framed(body: bytes) -> bytes:
 class FrameReader:
     """Cuts received bytes into frames.
 
-    The caller takes frames one by one. So between any two frames it can stop, or change
-    ``limit_bytes``, even if both arrived in the same chunk of bytes.
+    The caller takes the frames one by one. So after each frame it can stop reading, or
+    change ``limit_bytes`` for the next frame. That works even if both frames arrived in
+    the same chunk of bytes.
 
-    Invariant: the buffer never holds more than one frame and the last chunk.
+    Invariant: the buffer never holds more than one frame plus the chunk that was fed
+    last.
     """
 
     def __init__(self, limit_bytes: int) -> None:

@@ -167,9 +167,10 @@ def _opened(opener: Opener, sealed: bytes) -> bytes:
 
 
 class Initiator:
-    """The side that dials, and sends the frames afterwards.
+    """The handshake's state machine for the replica that opens the connection.
 
-    ``names`` are the node ids in the responder's certificate (TLS mode).
+    After the handshake, this replica sends the frames. In TLS mode, ``names`` are the
+    node ids in the certificate of the other side (the responder).
     """
 
     def __init__(self, party: Party, peer: str, *, names: Collection[str] = ()) -> None:
@@ -219,14 +220,15 @@ class Initiator:
 
 
 class Responder:
-    """The side that was dialled, and receives the frames afterwards.
+    """The handshake's state machine for the replica that accepts the connection.
 
-    ``names`` are the node ids in the initiator's certificate (TLS mode). ``claimed`` is
-    the node id that the initiator has sent; it is verified only when the handshake is
-    complete.
+    After the handshake, this replica receives the frames. In TLS mode, ``names`` are
+    the node ids in the certificate of the other side (the initiator).
 
-    This class does not compare that id with the configured peers, since the settings
-    may be outdated. ``Party.judge`` decides whether the initiator is a member.
+    ``claimed`` is the node id that the initiator has sent as its own. That id is
+    verified only when the handshake is complete. This class does not look for the id
+    among the configured peers, since the settings may be outdated. Instead,
+    ``Party.judge`` decides whether the initiator is a member.
     """
 
     def __init__(self, party: Party, *, names: Collection[str] = ()) -> None:
@@ -282,7 +284,11 @@ class Responder:
 
 
 def _proves(names: Collection[str], peer: str) -> bool:
-    """True if a certificate for ``names`` proves the identity ``peer``."""
+    """True if a certificate entitles its holder to use the node id ``peer``.
+
+    ``names`` are the node ids in the certificate. A certificate for READER_ID is valid
+    for any read replica, but for no member.
+    """
     return is_reader(peer) if READER_ID in names else peer in names
 
 

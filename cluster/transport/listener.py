@@ -200,7 +200,10 @@ class Listener:
         self._retries.add(handle)
 
     async def _serve(self, sock: socket.socket, link: IncomingLink) -> None:
-        """Give the socket to its protocol; with TLS, wait for the TLS handshake."""
+        """Hand an accepted socket over to ``link``, its asyncio protocol.
+
+        If the peer uses TLS, this also waits until the TLS handshake is complete.
+        """
         tls = Outcome()
         outcome.set(tls)
         try:

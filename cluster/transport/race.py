@@ -235,9 +235,10 @@ class Race:
                 return False
             problem = await self._secure(attempt, sock, way)
             if problem is None:
-                # Set ``setback``, the reason why TLS failed, only if we fell back to
-                # the shared key. If the peer refused our new certificate but accepts
-                # the old one, the module `trials` reports that refusal.
+                # We are connected. If we had to fall back to the shared key, store in
+                # ``setback`` why TLS failed. If we only fell back from our new
+                # certificate to the old one, store nothing: the module `trials` reports
+                # that refusal.
                 is_by_key = way.context is None
                 self.setback = combined(troubles).text if is_by_key else ""
                 return True

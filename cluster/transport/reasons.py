@@ -16,7 +16,8 @@ class Reason(StrEnum):
     OTHER_VERSION = "other_version"
     # One side uses Raft keys or TLS, and the other does not.
     OTHER_SECURITY = "other_security"
-    # Another process has our node id, or a peer's address leads to this replica.
+    # The other side has the same node id as we do. Either another process uses our id,
+    # or we have dialled ourselves because a peer's address leads to this replica.
     OWN_ID = "own_id"
     # The peer wanted to reach another node: its peer list has a wrong address.
     OTHER_NODE = "other_node"

@@ -71,8 +71,9 @@ class AeadSealer:
 class AeadOpener:
     """Verifies and decrypts the frames from the other side's `AeadSealer`.
 
-    The counter is not sent. So a frame fails authentication if frames were repeated,
-    dropped, reordered, or reflected to their sender.
+    The nonce of a frame is not sent. Instead, each side counts the frames and uses that
+    count as the nonce. So authentication fails if frames were repeated, dropped or
+    reordered. It also fails for a frame that was reflected to its sender.
     """
 
     overhead_bytes = TAG_BYTES

@@ -17,7 +17,11 @@ NODE_ID_BYTES = 255
 
 @dataclass(frozen=True, slots=True)
 class NoSecurity:
-    """No authentication. The caller makes sure that the port is on loopback."""
+    """Connections between replicas are not authenticated.
+
+    The code that chooses this setting must make sure that the Raft port is bound to a
+    loopback address.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -107,8 +107,9 @@ class TcpLinks:
         self.port = config.bind[1] if config.bind else 0
         # Why the current key or certificate files cannot be used; empty if they can.
         self._unusable = ""
-        # Maps ``certificate`` or ``key`` to the reason why peers refuse our new
-        # certificate or key. The reason is empty if no peer has refused it yet.
+        # Why peers refuse our new credentials. There is an entry, ``certificate`` or
+        # ``key``, for each new credential that is being tested. Its value is the reason
+        # for the refusal, or empty if no peer has refused the credential yet.
         self._opinions: dict[str, str] = {}
         # This call must come after all attributes are set: if the credential files have
         # just changed, it calls back into this object.
@@ -252,7 +253,10 @@ class TcpLinks:
 
     @property
     def unchecked(self) -> str:
-        """The new credentials (certificate, key) that no peer has judged yet."""
+        """Which of our new credentials no peer has accepted or refused yet.
+
+        The result is "certificate", "key", "certificate and key", or empty.
+        """
         offered = self._credentials.offered
         return " and ".join(name for name in offered if not self._opinions.get(name))
 
@@ -452,13 +456,15 @@ def source_host(link: IncomingLink) -> str:
 class Replacement:
     """Moves connections from the shared key to TLS, once we have a certificate.
 
-    Connections are ended one by one, and dialled again with TLS first. Invariant: no
-    connection is ended until the previous one is back. So a replica never loses all its
-    peers at once, whatever is wrong with the certificates.
+    To move a connection, we end it and dial the peer again. The new attempt tries TLS
+    before the shared key.
 
-    ``is_due(peer)`` is true if the connection to the peer should move to TLS.
-    ``is_up(peer)`` is true if the peer is connected, or is no longer dialled.
-    ``replace(peer)`` ends the connection and dials again.
+    Invariant: no connection is ended until the previously moved one is up again. So a
+    replica never loses all its peers at once, whatever is wrong with the certificates.
+
+    - ``is_due(peer)`` is true if the connection to the peer should move to TLS.
+    - ``is_up(peer)`` is true if the peer is connected, or is no longer dialled.
+    - ``replace(peer)`` ends the connection and dials again.
     """
 
     def __init__(
@@ -480,7 +486,10 @@ class Replacement:
         self._timer: asyncio.TimerHandle | None = None
 
     def ask(self, peers: Iterable[str]) -> None:
-        """Queue the connections to these peers for the switch to TLS, if ``is_due``."""
+        """Queue the connections to ``peers`` for the switch to TLS.
+
+        A peer is skipped unless ``is_due`` says that its connection should switch.
+        """
         self._waiting |= dict.fromkeys(peer for peer in peers if self._is_due(peer))
         if self._waiting and self._timer is None:
             self._wait()

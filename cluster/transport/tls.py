@@ -86,14 +86,17 @@ def flaw_of(accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> str:
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = accepting.wrap_bio(to_server, to_client, server_side=True)
     client = dialling.wrap_bio(to_client, to_server)
-    # This may run just before an incoming connection is accepted. Keep the errors of
-    # this test handshake out of that connection's `Outcome`.
+    # A failed handshake stores its error in the context variable ``outcome``. If we are
+    # just about to accept a connection, that variable belongs to the connection. Clear
+    # it during this test, so that an error of the test is not blamed on that
+    # connection.
     token = outcome.set(None)
     try:
         for side in (client, server, client, server):
             with suppress(ssl.SSLWantReadError):
                 side.do_handshake()
-        # The server's `AlertingObject` raises its error only at the second call.
+        # Call the server once more. It is an `AlertingObject`, which holds back the
+        # error of a failed handshake and raises it only at the next call.
         server.do_handshake()
     except ssl.SSLError as error:
         return why_untrusted(error)
@@ -171,9 +174,9 @@ def _read(path: Path, what: str) -> bytes:
         content = path.read_bytes()
     except OSError as error:
         raise ConfigError(f"{what} {path} cannot be read: {error.strerror}") from error
-    # If a file begins with a UTF-8 byte-order mark, OpenSSL silently skips its first
-    # certificate. So we reject such a file, unless it is a CA file with several
-    # certificates: the remaining ones may be enough.
+    # If a file begins with a UTF-8 byte-order mark, OpenSSL silently skips the first
+    # certificate in it. So we reject such a file. We make an exception for a CA file
+    # with several certificates, because the certificates after the first may be enough.
     is_hidden = content.startswith(codecs.BOM_UTF8 + _BEGIN)
     is_only = what != _AUTHORITIES or content.count(_BEGIN) == 1
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))

@@ -178,13 +178,14 @@ class Trials:
     async def _try(
         self, peer: str, address: Address, ways: Sequence[Way]
     ) -> dict[Way, Trouble | None]:
-        """Test each of our credentials (``ways``) on one peer; return the results.
+        """Test whether one peer accepts our credentials (``ways``), in order.
 
-        A result is the reason for the refusal, or None if the peer accepts. A
-        credential has no result if the peer did not answer, or does not support that
-        kind of credentials. New credentials are always tested. A credential that is
-        already in use is tested only if the peer has accepted no earlier item of
-        ``ways``.
+        The returned dict maps each tested credential to the reason why the peer refuses
+        it, or to None if the peer accepts it. A credential is left out if the peer did
+        not answer, or does not support that kind of credential.
+
+        New credentials are always tested. Credentials that are already in use are
+        skipped once the peer has accepted an earlier one in ``ways``.
         """
         said: dict[Way, Trouble | None] = {}
         for way in ways:

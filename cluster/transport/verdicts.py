@@ -43,7 +43,8 @@ _BY_ALERT = {
     "UNKNOWN_CA": UNKNOWN_AUTHORITY,
     "DECRYPT_ERROR": OTHER_AUTHORITY,
     "UNSUPPORTED_CERTIFICATE": WRONG_PURPOSE,
-    # OpenSSL also sends this alert for a certificate that is not valid yet.
+    # A certificate that is not valid yet has no alert of its own. OpenSSL sends the
+    # general alert "bad certificate" for it.
     "BAD_CERTIFICATE": NOT_YET_VALID,
 }
 _BY_REASON = {
@@ -84,11 +85,12 @@ def explained(failed: HandshakeFailed) -> Trouble:
 
 
 def combined(troubles: Collection[Trouble]) -> Trouble:
-    """Combine the failures of the credentials that were tried for one connection.
+    """Merge the failures of several credentials for one connection into one.
 
-    The codes describe at most one refused certificate. If both our certificate and the
-    peer's were refused, the codes describe the peer's certificate, because only for
-    that one do we know exactly what is wrong.
+    The result's ``text`` lists all failures, but its ``codes`` describe at most one
+    refused certificate. If the peer has refused our certificate and we have also
+    refused the peer's, the codes describe the peer's certificate. That is because we
+    know the exact reason only for a refusal of our own.
     """
     refusals = [one for one in troubles if one.certificate_problem]
     refusals.sort(key=lambda one: TroubleCode.OUR_CERTIFICATE in one.codes)

@@ -13,7 +13,9 @@ from importlib.util import find_spec
 
 from registry.support.wording.shadowed_modules import hiding_files
 
-# Not imported from `typing`, because a user's own typing.py would break that import.
+# We define this constant instead of importing it from `typing`. If the user's program
+# has its own file named typing.py, that file would shadow the standard module, and the
+# import would fail.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from registry.client.aio import AsyncRegistry
@@ -88,8 +90,10 @@ def __getattr__(name: str) -> object:
         try:
             value = next(getattr(one, name) for one in modules if hasattr(one, name))
         except (ImportError, AttributeError) as error:
-            # `from registry.client import …` would replace an AttributeError with an
-            # ImportError of its own, and so hide the cause.
+            # One of the user's files may shadow a module that we import. If so, raise
+            # an ImportError that says so. An AttributeError would not reach the user:
+            # `from registry.client import …` replaces it with an ImportError of its
+            # own, which hides the cause.
             if advice := hiding_files(error):
                 raise ImportError(advice) from error
             raise

@@ -233,8 +233,9 @@ class AsyncRegistry:
             name, host=host, port=port, drain_s=drain_s, details=details
         )
         loop, within_s = asyncio.get_running_loop(), keeper.leaves_within_s
-        # Install the SIGTERM handler before registering, because the instance is
-        # already listed before the registry's response arrives.
+        # Install the SIGTERM handler before registering. The instance is listed even
+        # before the registry's response arrives, so a SIGTERM during that wait must
+        # already take it off the list.
         with DEPARTURES.first(keeper.leave, loop, within_s=within_s) as is_ending:
             await self.registrations.begin(keeper, is_ending=is_ending)
             try:

@@ -207,10 +207,11 @@ class Registry:
     def _kept_apart(
         self, name: str, kept: Callable[..., AbstractContextManager[Keeper]]
     ) -> Iterator[Registered]:
-        """Keep a registration alive under uWSGI, which stops the client's thread.
+        """Keep an instance registered when the program runs under uWSGI.
 
-        A child process sends the heartbeats. If the child cannot be started, a separate
-        thread that is never paused sends them.
+        uWSGI stops the client's background thread, which normally sends the heartbeats.
+        So a child process sends them instead. If that child cannot be started, they are
+        sent by an extra thread, which this library never pauses.
         """
         inner, loop = self._running()
         with ExitStack() as stack:
@@ -326,7 +327,11 @@ class Registry:
         return inner.calls, view
 
     def _refresh(self, view: View) -> None:
-        """Read the instance list again if the loop's thread may have been paused."""
+        """Read the view's instance list again if uWSGI may have made it stale.
+
+        Under uWSGI, the background thread that updates the lists may run only while a
+        caller waits for it. The list in memory can then be out of date.
+        """
         if self._thread.may_stand_still and view.fresh_until_s < time.monotonic():
             # Extend ``fresh_until_s`` first, so that only one thread refreshes.
             view.fresh_until_s = time.monotonic() + REFRESH_WITHIN_S
@@ -374,7 +379,11 @@ class BlockingView:
         watch: Callable[[str], tuple[View, asyncio.AbstractEventLoop]],
         refresh: Callable[[View], None] = lambda _: None,
     ) -> None:
-        """``watch`` starts a view in this process, and returns it with its loop."""
+        """Start watching the service ``name``.
+
+        ``watch(name)`` must start a View in the current process, and return that View
+        together with the event loop that updates it.
+        """
         self.name = name
         self._watch = watch
         self._refresh = refresh
@@ -413,7 +422,11 @@ class BlockingView:
 
     @property
     def age_s(self) -> float:
-        """How old the list may be, in seconds; 0 while the registry pushes changes."""
+        """How out of date the instance list may be, in seconds.
+
+        This is 0 while the client is receiving the service's changes from the registry
+        as they happen.
+        """
         return self._here().age_s
 
     def pick(

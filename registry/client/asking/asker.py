@@ -81,7 +81,11 @@ class _ClusterState(msgspec.Struct):
 
 
 class _Done(msgspec.Struct):
-    """The response to a write. ``service_id`` is required only for ``/register``."""
+    """The body of a replica's response to a successful write.
+
+    The response to ``/register`` must contain ``service_id``. The responses to other
+    writes need not.
+    """
 
     service_id: str = ""
 
@@ -98,7 +102,12 @@ class Asker:
         random: Callable[[], float] = random_module.random,
         reads_ca_setting: bool = True,
     ) -> None:
-        """``reads_ca_setting`` is False if the program has its own TLS context."""
+        """Prepare to send requests to the replicas at ``urls``.
+
+        Pass ``reads_ca_setting=False`` if the program has its own TLS context. Error
+        messages then give no advice about SERVICE_REGISTRY_CA_FILE, which has no effect
+        in that case.
+        """
         self._reason = partial(reason, reads_ca_setting=reads_ca_setting)
         self.replicas = Replicas(urls, random)
         self.writes = OwnWrites()
@@ -143,9 +152,10 @@ class Asker:
         a change. The response must also include all writes up to the Raft index
         ``min_index``.
         """
-        # If the read must wait for the index that an earlier read has returned, give
-        # its first try a short timeout. The cluster may have lost its data, and then no
-        # replica will ever reach that index.
+        # Just after a change of replica, a read asks the new replica to wait until it
+        # has reached the index of our earlier reads (see ``_seen_index``). If the
+        # cluster has lost its data, no replica will ever reach that index. So give the
+        # first try of such a read a short timeout.
         is_urgent |= not waits_s and self._seen_index() > self.writes.min_index
         ask = partial(self._ask, "GET", path, read_at=min_index, is_urgent=is_urgent)
         answer = await ask(timeout_s=self._timeout_s + waits_s, try_s=TRY_S + waits_s)
@@ -158,11 +168,12 @@ class Asker:
         return answer
 
     def _seen_index(self) -> int:
-        """Return the highest index that recent reads have returned, or 0.
+        """Return the Raft index that reads must ask for after a change of replica.
 
-        The result is 0 unless the client has just changed replica for a reason other
-        than a failure. Reads then ask for this index, so that the new replica returns
-        no older data than the former one.
+        If the client has just changed replica for a reason other than a failure, this
+        is the highest index that its recent reads have returned. Asking for that index
+        keeps the new replica from returning older data than the former one did. At all
+        other times the result is 0.
         """
         has_moved = now_s() < self.replicas.moved_s + MOVED_S
         return self.writes.seen_index(now_s()) if has_moved else 0
@@ -183,10 +194,11 @@ class Asker:
         return await self._ask("GET", path, timeout_s=timeout_s)
 
     async def read_extra(self, path: str) -> None:
-        """Send a GET that only tells the registry of a lookup that found no instance.
+        """Repeat a failed lookup as a GET, so that the registry learns of it.
 
-        The client had answered that lookup from memory. Even the first try of the GET
-        counts against the retry budget, to limit this extra load.
+        The client had answered that lookup from memory, and had found no instance. The
+        response to the GET is not used. To limit this extra load, even the first try
+        counts against the retry budget.
         """
         wait_s = self._budget.spend(now_s(), within_s=self._timeout_s)
         if wait_s is None:
@@ -234,10 +246,12 @@ class Asker:
         """POST a body that must not arrive twice. Raises Unavailable or Refused.
 
         The request goes to the replica at the URL ``to``, or else to the current
-        replica. Another replica is tried only if the request cannot have been received.
+        replica. Another replica is tried only if the failed request cannot have been
+        received.
 
-        Pass ``is_once=True`` if the registry ignores duplicates of this request.
-        Unavailable is then always marked as safe to retry.
+        Unavailable has a flag ``retry_safe``, which tells the caller whether it may
+        send the body again. If the registry itself ignores duplicates of this request,
+        pass ``is_once=True``. That flag is then always set.
         """
         url = to or self.replicas.choose(now_s())[0]
         for left in reversed(range(1 + len(self.replicas))):

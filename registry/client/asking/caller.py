@@ -43,9 +43,9 @@ def unnoted(is_unnoted: bool = True) -> Iterator[None]:
 def failing_over(fails_over: bool) -> Iterator[None]:
     """Tell the registry that this client applies the failover policies itself.
 
-    This applies to the reads in the ``with`` block. Normally, a read that finds no
-    instance marks the service as down. Within the block, such a read does not do so if
-    the service has a failover policy.
+    This applies to the reads in the ``with`` block. Normally, when a read finds no
+    instance, the registry marks the service as down. But for a read in this block, the
+    registry does not mark a service as down if that service has a failover policy.
     """
     before = _fails_over.set(fails_over)
     try:
@@ -109,7 +109,11 @@ class CallerName:
                 caller._rename()
 
     def close(self) -> None:
-        """Keep other clients from taking their caller name from this client."""
+        """Remove this client from the record of the process's open clients.
+
+        Other clients can then no longer use this client's service as their own caller
+        name.
+        """
         _open.pop(weakref.ref(self), None)
 
     def _rename(self) -> None:

@@ -1,9 +1,12 @@
 """A subclass of aiohttp's connector, for the client and the syncs.
 
-This connector resolves names with the system's resolver, and can close all its sockets
-at shutdown. aiohttp's own connector cannot close them all. A closed TLS connection
-keeps its socket until the replica confirms the close, for up to 30 s. And if the
-request was cancelled or timed out, aiohttp no longer tracks that connection.
+This connector resolves names with the system's resolver. It can also close all its
+sockets at shutdown, which aiohttp's own connector cannot do, for two reasons:
+
+- After a TLS connection is closed, its socket stays open until the replica confirms the
+  close, for up to 30 s.
+- If the request on such a connection was cancelled or timed out, aiohttp no longer
+  tracks the connection.
 """
 
 import asyncio

@@ -26,7 +26,11 @@ class Homing:
     def __init__(
         self, replicas: Replicas, is_fit: Callable[[str], Awaitable[bool]]
     ) -> None:
-        """``is_fit`` probes a replica; it returns True if the client may go there."""
+        """Prepare to probe the home replica whenever the client has left it.
+
+        ``is_fit(url)`` sends one probe to a replica, and returns True if the client may
+        move to that replica.
+        """
         self._replicas, self._is_fit = replicas, is_fit
         self._task: asyncio.Task[None] | None = None
         replicas.on_away = self._start

@@ -34,8 +34,9 @@ from registry.support.names.member_list import MEMBERS_HEADER, tag_of
 
 LEARN_SETTING = "SERVICE_REGISTRY_LEARN_REPLICAS"
 # The shortest and the longest pause between two rounds of probing the replicas'
-# addresses. The shortest pause applies if the client's requests are failing while some
-# address still responds to probes.
+# addresses. The pause is usually a random time between the two. But if the client's
+# requests are failing although some address still responds to probes, it probes again
+# after SHORTEST_PAUSE_S.
 SHORTEST_PAUSE_S = 2.0
 LONGEST_PAUSE_S = 5.0
 # After a member list has arrived, the client waits this long before its requests ask
@@ -76,7 +77,12 @@ class _Grade(IntEnum):
 
 
 class Learning:
-    """Decides which addresses ``replicas`` uses. It belongs to one event loop."""
+    """Switches a client between the configured and the learned replicas.
+
+    The learned replicas are the members that the cluster has named in its responses.
+    This object tells ``Replicas`` which of these addresses to use. It must be used from
+    a single event loop.
+    """
 
     def __init__(
         self,
@@ -118,9 +124,13 @@ class Learning:
         return url in self._replicas.urls
 
     def header(self, url: str, *, is_stream: bool) -> dict[str, str]:
-        """Return the header that asks for the member list in case it has changed.
+        """Return the request header that asks a replica for the member list.
 
-        Raises NotInUse for a learned address that may no longer be used.
+        The header identifies the list that we already have, so the replica needs to
+        send the list only if it has changed.
+
+        Raises NotInUse if ``url`` is an address that was learned from the cluster, and
+        that the client has stopped using.
         """
         if self.is_on and not (self.is_given(url) or self.is_in_use(url)):
             raise NotInUse("this learned replica is no longer in use")
@@ -149,7 +159,11 @@ class Learning:
             self._memory.remember(cluster_id, members)
 
     def lost(self, url: str) -> None:
-        """Stop using an address learned from the cluster until it passes a probe."""
+        """Stop sending requests to ``url`` until it has passed a new probe.
+
+        This affects only addresses that were learned from the cluster, and not those
+        that the user has configured.
+        """
         if self.is_in_use(url) and not self.is_given(url):
             self._use([other for other in self._replicas.urls if other != url])
             if not self._uses_learned:
@@ -209,16 +223,19 @@ class Learning:
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._has_failed.wait(), rest_s)
             elif given is _Grade.GONE:
-                # Pause longer during an outage, because all clients are probing at that
-                # time, and each probe costs the replica a handshake.
+                # No address has passed its probe, so the registry seems to be down. Add
+                # to the pause: during an outage all clients are probing, and each probe
+                # costs the replica a handshake.
                 await asyncio.sleep(min(rest_s, self._replicas.longest_dropped_s))
 
     async def _choose(self) -> _Grade:
-        """Probe the addresses, and choose between the configured and the learned ones.
+        """Probe the addresses, and decide whether to use the learned ones.
 
-        The addresses learned from the cluster are used only if one of them has a better
-        grade than every configured address. Return the best grade of a configured
-        address.
+        Each probe gives its address a grade: GONE, LEADERLESS or READY, from worst to
+        best. The addresses learned from the cluster are used only if one of them has a
+        better grade than every configured address.
+
+        Returns the best grade among the configured addresses.
         """
         given = max(await asyncio.gather(*map(self._grade, self._replicas.given)))
         urls = self._learned if given < _Grade.READY else []

@@ -15,10 +15,11 @@ from registry.client.asking.queries import service_path
 from registry.client.background import in_background
 from registry.client.errors import RegistryError
 
-# The client reports a failed lookup by sending a read to the registry, and waits this
-# long before each such read. These reads spend the retry budget, and the wait leaves
-# most of that budget to other requests. The wait also gives a starting program time to
-# register, so that the read can name the program's service as the caller.
+# The pause before each read request that reports a failed lookup to the registry. It
+# has two purposes. First, these requests count against the client's retry budget, and
+# spacing them out leaves most of that budget to other requests. Second, it gives a
+# starting program time to register, so that the request can name the program's service
+# as the caller.
 BEFORE_READ_S = 0.5
 # The pause after each batch of reports. A batch has one read request for each service
 # that had no instance.

@@ -23,8 +23,8 @@ MAX_ANSWER_BYTES = 64 * 1024 * 1024
 
 # The exceptions of a request that gets no response.
 FAILURES = (OSError, http.client.HTTPException)
-# These errors also mean a connection reset. Which one is raised depends on timing,
-# Python and OpenSSL.
+# Besides ConnectionResetError, these errors can also mean that the replica has reset
+# the connection. Which error is raised depends on timing, Python and OpenSSL.
 _CLOSED = (BrokenPipeError, ssl.SSLEOFError, ssl.SSLZeroReturnError)
 
 Reading = Callable[[http.client.HTTPResponse], bytes]
@@ -99,7 +99,11 @@ def request(
 def _connection(
     url: str, unix_socket: Path | None, tls: ssl.SSLContext | None, timeout_s: float
 ) -> http.client.HTTPConnection:
-    """Make a connection. http.client ignores the proxies of the environment."""
+    """Create the connection object for ``url``, without connecting yet.
+
+    The connection uses no HTTP proxy: http.client ignores environment variables such as
+    ``http_proxy``.
+    """
     if unix_socket is not None:
         return _UnixConnection(unix_socket, timeout_s)
     parts = urlsplit(url)

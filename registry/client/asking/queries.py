@@ -13,7 +13,7 @@ Words = str | Sequence[str]
 
 
 def tags_of(tag: Words | None) -> tuple[str, ...]:
-    """Return the option ``tag`` as a tuple. An empty tag matches no instance.
+    """Return ``tag`` as a tuple. "" is kept as a tag, and matches no instance.
 
     >>> tags_of("leader"), tags_of(["eu", "new"]), tags_of(""), tags_of(None)
     (('leader',), ('eu', 'new'), ('',), ())
@@ -99,7 +99,11 @@ def _path(
     options: Mapping[str, str],
     conditions: Sequence[tuple[str, str]],
 ) -> str:
-    """Build the URL path. Empty options are dropped, but empty conditions are kept.
+    """Build the URL path and the query string for a read of one service.
+
+    Both ``options`` and ``conditions`` become query parameters. An option with an empty
+    value is left out. A condition, such as a required tag, is sent even if its value is
+    empty.
 
     Raises InvalidRequest for an empty name, because the path would then list all
     services.

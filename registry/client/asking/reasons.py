@@ -113,7 +113,8 @@ def _trust_advice(code: int) -> str:
     if given := ca_file():
         return f"its authority is not in {given} ({file_options.source(CA_SETTING)})"
     if given := os.environ.get(OPENSSL_SETTING, ""):
-        # OpenSSL silently ignores a file that it cannot read.
+        # If OpenSSL cannot read this file, it ignores the file silently. So check the
+        # file here, to be able to tell the user what is wrong with it.
         try:
             require_pem(given, CERTIFICATE)
         except (OSError, ValueError) as problem:

@@ -32,26 +32,28 @@ FIRST_PAUSE_S = 0.1
 # The longest backoff from a replica that has failed. It is short, because heartbeats
 # must get through soon after the replica is back.
 LONGEST_PAUSE_S = 1.0
-# The longest backoff from a replica that drops new connections. Such a replica may be
-# short of CPU for TLS handshakes. A client with a short lease lowers this limit; see
-# ``longest_dropped_s``.
+# The longest pause before the client retries a replica that resets new connections
+# during the handshake. Such a replica may be short of CPU for TLS handshakes. If the
+# client keeps a registration with a short lease, it uses a lower limit
+# (``Replicas.longest_dropped_s``).
 LONGEST_DROPPED_S = 4.0
-# The bounds of the backoff from an overloaded replica. More requests would only add to
-# its load.
+# The first and the longest pause before the client retries an overloaded replica. These
+# pauses are long, because more requests would only add to the replica's load.
 FIRST_BUSY_S = 1.0
 LONGEST_BUSY_S = 15.0
 # After a replica has timed out or reported no leader, the client prefers the other
 # replicas for this long.
 STALE_S = 30.0
 LOOK_AHEAD_EVERY_S = 1.0
-# The client avoids its preferred (home) replica for AVOIDED_S in two cases. Either that
-# replica reports that it is busy, or the client has to fail over again within
-# SETTLING_S of moving back to it. While that replica is avoided, another replica serves
-# as the home.
+# The client normally uses its preferred (home) replica. But it makes another replica
+# its home for AVOIDED_S seconds if the preferred replica reports that it is busy. It
+# does the same if it has moved back to the preferred replica, and must fail over again
+# within SETTLING_S seconds.
 AVOIDED_S, SETTLING_S = 600.0, 10.0
-# For this long after the client switches replica without a failure (see ``moved_s``),
-# its reads ask for the newest index that it has seen. That is long enough: a replica
-# with a larger lag is not ready, and gets no clients.
+# When the client switches replica without a failure (see ``moved_s``), the new replica
+# may be behind the former one. So for this long, reads ask it to first reach the newest
+# Raft index that the client has seen. That is long enough: a replica that lags by more
+# is not ready, and gets no clients.
 MOVED_S = 10.0
 
 
@@ -71,7 +73,10 @@ class Replicas:
     """
 
     def __init__(self, urls: Sequence[str], random: Callable[[], float]) -> None:
-        """``urls``: at least one. ``random``: uniform in [0, 1)."""
+        """Start at a random one of ``urls``, which must not be empty.
+
+        ``random()`` must return a uniformly distributed number in [0, 1).
+        """
         self.given = tuple(dict.fromkeys(urls))
         # The replica addresses in use. Normally these are the ones that the user
         # configured. While those fail, they are the ones learned from the cluster
@@ -89,9 +94,9 @@ class Replicas:
         # list of addresses.
         self._lot = random()
         self._at = int(self._lot * len(self.urls))
-        # The replica at which the client has settled. That replica gets all requests
-        # and streams. After a failover this is empty, until the client has moved back
-        # to its preferred (home) replica.
+        # The URL of the client's preferred (home) replica, while the client sends all
+        # its requests and streams there. After a failover this is empty, until the
+        # client has moved back to its home replica.
         self.settled = self.urls[self._at]
         self._settled_s = -math.inf
         # When the client last changed replica for a reason other than a failure.
@@ -142,10 +147,11 @@ class Replicas:
         return free[int(second_lot * len(free))] if free else ""
 
     def is_settled(self, now_s: float) -> bool:
-        """True if the client uses its home replica, and that home is permanent.
+        """True if the client is at the replica that is its first choice.
 
-        The home replica is the one that this client prefers. Another replica serves as
-        a temporary home while the client avoids its first choice for being busy.
+        That replica is called its home. While the client avoids its first choice for
+        being busy, another replica serves as a temporary home. The result is False
+        during that time, even if the client is at the temporary home.
         """
         return self.settled == self.home(now_s) == self.home(math.inf)
 
@@ -185,10 +191,11 @@ class Replicas:
     def next_to_test(self, url: str, now_s: float) -> tuple[str, ...]:
         """Return the replicas to probe when the replica at ``url`` is slow.
 
-        These are the replicas that follow ``url`` in the list. Together with ``url``
-        they make up half of the list, rounded down. With five replicas, for example,
-        one replica besides ``url`` is probed. If more than half of the replicas hang,
-        the cluster has lost its majority anyway.
+        These are the next replicas after ``url`` in the list. Their number is half the
+        length of the list, rounded down, minus one for ``url`` itself. So one other
+        replica is probed if there are five, and two if there are seven. There is no
+        need to probe more: if more than half of the replicas hang, the cluster has lost
+        its majority anyway.
         """
         if url not in self.urls or now_s < self._next_look_s:
             return ()
@@ -199,11 +206,14 @@ class Replicas:
     def failed(
         self, url: str, now_s: float, *, busy_with: str = "", is_dropped: bool = False
     ) -> None:
-        """Record that a replica did not respond, or is shedding a kind of request.
+        """Record a failed request, and back off from the replica at ``url``.
+
+        If the replica has rejected the request because it is overloaded, ``busy_with``
+        is the kind of that request, and the client backs off from that kind only.
+        ``is_dropped`` is True if the replica aborted the connection's handshake.
 
         Concurrent requests fail together, and count as one failure. An address that is
-        not in use is ignored. ``is_dropped`` is True if the replica aborted a
-        handshake.
+        not in use is ignored.
         """
         if url not in self.urls:
             return
@@ -217,7 +227,11 @@ class Replicas:
             pause.until_s = now_s + times * pause.backoff.next_s()
 
     def mark_stale(self, url: str, now_s: float) -> bool:
-        """Record that a replica has no leader; return True if another may have one."""
+        """Record that the replica at ``url`` has no contact with a leader.
+
+        Returns True if another replica is worth trying now: the client is not backing
+        off from it, and has not recently found it without a leader.
+        """
         self._stale[url] = now_s + STALE_S
         self._tell_if_all_failed(now_s)
         return any(self._rank(other, now_s) == (now_s, False) for other in self.urls)
@@ -225,8 +239,9 @@ class Replicas:
     def _tell_if_all_failed(self, now_s: float) -> None:
         """Call ``on_all_failed`` if every replica in use has failed.
 
-        An overloaded replica does not count as failed: clients must not bypass its load
-        shedding.
+        That callback can make the client switch to other members of the cluster. So an
+        overloaded replica does not count as failed. It rejects requests on purpose
+        (load shedding), and clients must not get around that.
         """
         if all(
             (url, "") in self._pauses
@@ -274,11 +289,14 @@ class RetryBudget:
 
 
 class OwnWrites:
-    """Tracks the index that a replica must have reached to serve this client's reads.
+    """Tracks the Raft index that a replica must reach to serve this client's reads.
 
-    Within one cluster, a write that began after another write had ended has a larger
-    index. If it has a smaller index, that proves that the cluster has lost its data and
-    restarted with an empty log.
+    ``min_index`` is the index of the client's latest write. Reads ask for that index,
+    so that they include the client's own writes.
+
+    ``min_index`` normally only grows: if write B begins after write A has ended, B gets
+    the larger index. If B gets a smaller index, that proves that the cluster has lost
+    its data and restarted with an empty log.
     """
 
     def __init__(self) -> None:
@@ -293,15 +311,20 @@ class OwnWrites:
             self._seen = index, now_s
 
     def seen_index(self, now_s: float) -> int:
-        """Return the highest index read in the last MOVED_S seconds, or 0.
+        """Return the highest Raft index that a recent read has returned, or 0.
 
-        Earlier reads do not matter, since every ready replica has reached their indexes
-        by now.
+        Recent means within the last MOVED_S seconds. Older reads do not matter: a
+        replica that has still not reached their index lags too much to be ready.
         """
         return self._seen[0] if now_s < self._seen[1] + MOVED_S else 0
 
     def wrote(self, index: int, *, before: int) -> None:
-        """Record an acknowledged write; ``before`` is ``min_index`` when it began."""
+        """Record that a write was acknowledged with the Raft index ``index``.
+
+        ``before`` is the value that ``min_index`` had when the write was sent. A lower
+        ``index`` means that the cluster has lost its data, so ``min_index`` is lowered
+        too.
+        """
         if index:
             self.min_index = max(index, self.min_index) if index >= before else index
 

@@ -43,9 +43,10 @@ class _Resuming:
 
 
 def _is_plain(context: ssl.SSLContext) -> bool:
-    """False for a subclassed or patched SSLContext, such as truststore's.
+    """True if ``context`` is a standard SSLContext, whose sessions we may resume.
 
-    Such a context may verify certificates in a way that needs a full handshake.
+    A subclassed or patched context, such as that of the package truststore, may verify
+    certificates in a way that needs a full handshake.
     """
     is_changed = not {"wrap_bio", "sslobject_class"}.isdisjoint(vars(context))
     return type(context).__module__ in ("ssl", "gevent.ssl") and not is_changed

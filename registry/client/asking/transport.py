@@ -39,9 +39,10 @@ MAX_CONNECTIONS = 64
 # A replica closes idle connections after 75 s. The client closes them earlier, so that
 # no request uses a connection that is just being closed.
 IDLE_S = 60.0
-# A pooled connection is closed once the replica's host has been silent for this long.
-# This is about the duration of two tries that time out, so a request's third try does
-# not get a dead connection from the pool.
+# A connection in the pool is closed once the replica's host has been silent for this
+# long. That is about the time that a request needs for two tries that time out. So by
+# its third try the dead connections have left the pool, and it does not get one of
+# them.
 POOLED_DEAD_S = 6
 _DNS_S = 10
 _READY = "/ready?leader=1"
@@ -59,8 +60,10 @@ MAX_REMEMBERED = 100
 # configured is treated as a secret.
 _PUBLIC_HEADERS = {"accept", "user-agent", CALLER_HEADER.lower()}
 _ANY_NUMBER = 0
-# Each purpose has its own connection pool, so that heartbeats do not wait for reads
-# that hang.
+# Requests are grouped by their purpose, and each purpose has its own connection pool.
+# So heartbeats do not wait for reads that hang. These are the sizes of the pools.
+# "contenders" are requests to acquire a lock, and "holders" are requests to renew or
+# release one.
 _MAX_CONNECTIONS_FOR = {
     "reads": MAX_CONNECTIONS,
     "writes": MAX_CONNECTIONS,
@@ -151,10 +154,13 @@ class HttpTransport:
         self._streams: dict[aiohttp.ClientResponse, str] = {}
 
     def learn_for(self, replicas: Replicas, memory: Memory | None = None) -> None:
-        """Learn other replicas' addresses, unless using them could leak a secret.
+        """Start to learn the addresses of the cluster's other replicas.
 
-        Also start to move the client back to its preferred (home) replica after a
-        failover. Raises ValueError for a wrong setting.
+        The client does not use the learned addresses if that could leak a secret: for
+        example, if it has a token and TLS does not verify the replicas' host names.
+
+        This method also arranges that the client moves back to its preferred (home)
+        replica after a failover. Raises ValueError for a wrong setting.
         """
         self._homing = Homing(replicas, partial(self._is_fit, replicas))
         has_tls = any(url.lower().startswith("https:") for url in replicas.given)
@@ -278,8 +284,10 @@ class HttpTransport:
         if (learning := self._learning) is not None:
             members = learning.header(url, is_stream=is_stream)
             if learning.is_on and not (self._verifies or learning.is_given(url)):
-                # The program got its token only after it had created this client. Do
-                # not send that token to an address whose host name TLS does not verify.
+                # This is a learned address whose host name TLS does not verify, so do
+                # not send it a token. A client with a token does not normally use such
+                # addresses. But the program may have got its token only after it had
+                # created this client.
                 token = {}
         return {**token, **name, **members, **policies_header(), **self._headers}
 
@@ -418,5 +426,6 @@ def _at_the_end(body: bytes) -> list[str]:
     try:
         return decode(b"{" + body[at:], _Warned).warnings
     except UNREADABLE:
-        # The text that we found belongs to a nested object, not to the response itself.
+        # The "warnings" field that we found is inside a nested object. It is not a
+        # top-level field of the response, so it holds no warnings for us.
         return []

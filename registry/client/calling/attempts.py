@@ -71,11 +71,14 @@ class Attempts:
     """The tries of one request. Together they stay within the caller's timeouts.
 
     Entering the ``with`` block picks the first instance, or raises NoInstance. Leaving
-    the block ends the last try. Entering may block while a tag such as ``leader`` moves
-    to another instance, so async code uses ``async with``.
+    the block ends the last try.
+
+    If the request needs a tag such as ``leader``, and that tag is just moving from one
+    instance to another, entering the block waits for the new instance. That wait blocks
+    the thread, so async code uses ``async with``.
 
     ``failed`` and ``answered`` return True only after they have picked the next
-    instance, so the caller never discards a response for a retry that cannot be made.
+    instance. So the caller never discards a response for a retry that cannot be made.
     """
 
     # The current try.
@@ -97,11 +100,14 @@ class Attempts:
         hint: str = "",
         began_s: float = 0.0,
     ) -> None:
-        """Prepare the tries. ``options`` must have passed ``checked``.
+        """Prepare the tries of one request.
 
-        ``headers`` must be case-insensitive. ``has_stream`` means that the body can be
-        read only once. ``tags`` and ``hint`` come from the URL. ``began_s`` is when the
-        request began to look up the service.
+        - ``options`` must have been validated by ``checked``.
+        - ``headers`` are the request's headers, and must be case-insensitive.
+        - ``has_stream`` means that the request's body can be read only once.
+        - ``tags`` are the tags that the URL requires of the instance.
+        - ``hint`` is advice about the URL, for the error if there is no instance.
+        - ``began_s`` is when the request began to look up the service.
         """
         self._calls = calls
         self._view = view
@@ -135,7 +141,8 @@ class Attempts:
         return self._begin(self._hand_over_s() if self._tags else 0.0)
 
     async def __aenter__(self) -> Self:
-        # `registry proxy` may enter this block when the first try has already begun.
+        # `registry proxy` may have begun the first try already, by calling
+        # ``__enter__``. Continue with that try instead of picking again.
         if self._made is not None:
             return self
         if self._tags:
@@ -169,9 +176,10 @@ class Attempts:
         return self
 
     def report_now(self) -> None:
-        """Report the current try's outcome now, for a try that may last for days.
+        """Report the current try's outcome now, instead of when the try ends.
 
-        For load balancing, the try counts as in progress until the block ends.
+        This is for a try that may last for days, such as a stream. For load balancing,
+        the try still counts as in progress until the ``with`` block ends.
         """
         self.call.view.began(self.call.instance)
         self.__exit__(None, None, None)
@@ -179,7 +187,10 @@ class Attempts:
         load.callback(self.call.view.ended, self.call.instance)
 
     def expect_body(self, headers: Mapping[str, str]) -> None:
-        """Classify the body of the response by its headers; see ``Bodies``."""
+        """Note whether the response's body should end, or is an open stream.
+
+        ``headers`` are the response's headers. ``Bodies`` makes the decision.
+        """
         request = self.call.service, self._method, self._path
         self._calls.bodies.began(self.call, request, headers)
 
@@ -241,10 +252,11 @@ class Attempts:
         return (left_s or shared_s) / tries
 
     def _after_lookup_s(self, limit_s: float | None) -> float | None:
-        """Subtract the time of the service lookup from the timeout of one step.
+        """Shorten a timeout by the time that the lookup of the service has taken.
 
-        At least half of the timeout remains. Otherwise a slow registry would make calls
-        to good instances time out.
+        ``limit_s`` is the timeout of one step of the request, such as connecting or
+        reading. It is shortened by half at most. Otherwise a slow registry would make
+        calls to good instances time out.
         """
         return limit_s and max(limit_s - self._lookup_s, limit_s / 2)
 
@@ -259,14 +271,18 @@ class Attempts:
         return max(limit_s - took_s, 0.001) if limit_s else limit_s
 
     def failed(self, outcome: str, *, reported_as: str = "") -> bool:
-        """Record a try that got no response; return True if a retry has begun."""
+        """Record that the current try got no response, and retry if allowed.
+
+        Returns True if the next try has begun. ``call`` then holds its instance.
+        """
         self.call.failure, self.call.outcome = outcome, reported_as or outcome
         return outcome in self._retried and self._try_again()
 
     def answered(self, status: int) -> bool:
-        """Record a response; return True if a retry has begun.
+        """Record the status of the current try's response, and retry if allowed.
 
-        The caller must then close the response.
+        Returns True if the next try has begun. In that case the caller must close the
+        response, and send the request to the new instance in ``call``.
         """
         self.call.answered(status)
         return self.may_retry(status) and self._try_again()
@@ -287,8 +303,9 @@ class Attempts:
         if (
             len(self._tried) >= self._most
             or 0 in (self.connect_left_s, _left(self._answer_s, self._waited_s))
-            # Give up if no instance is left. After a failed connection, the retry needs
-            # an untried instance; otherwise it may go to a tried instance again.
+            # Give up if there is no instance for the retry. If this try could not
+            # connect, the retry needs an instance that was not tried yet. If it did
+            # connect, the retry may also go to an instance that was tried before.
             or not self._count_left([] if is_reached else self._tried)
             # A failed connection has put no load on an instance, so its retry needs no
             # budget.

@@ -1,10 +1,15 @@
 """Distinguishes a response body that hangs from a stream that is idle.
 
-A body is expected to end (``must_end``) if it has a Content-Length, or if the last
-response to the same request ended promptly. A body with the content type of a stream
-need not end. For any other body, the client decides whether it hangs by comparing it
-with the responses of the other instances: see ``Avoidance.hangs``. This module does no
-I/O.
+When no more of a body arrives, that can be a fault or a normal pause. There are three
+cases:
+
+1. The body is expected to end (``must_end``). Either it has a Content-Length, or the
+   last response to the same request ended promptly.
+2. The body has the content type of a stream, so it need not end.
+3. For any other body, the client decides whether it hangs by checking whether the
+   service's other instances respond meanwhile: see ``Avoidance._hangs``.
+
+This module does no I/O.
 """
 
 from collections.abc import Hashable, Mapping
@@ -52,7 +57,12 @@ class Bodies:
             call.must_end = call.request_hash in self._prompt
 
     def ended(self, call: CallState) -> None:
-        """Record whether the body of a call with a ``request_hash`` ended promptly."""
+        """Remember whether this call's response body has ended promptly.
+
+        This is for a response whose headers did not show whether its body would end;
+        ``began`` has given such a call a ``request_hash``. If the body has ended within
+        STALLED_S, the next response to the same request is expected to end too.
+        """
         if call.flowed_s >= STALLED_S:
             self._prompt.discard(call.request_hash)
         elif call.is_complete:

@@ -1,11 +1,13 @@
 """Calls to other services: picks an instance, times the call, and reports it.
 
-The client watches the instance list of each service that it has called, so even a
-service that is rarely called can be reached while the registry is down. Watching does
-not record the client as a caller of the service. Otherwise, when a job has finished and
-its instances are gone, the registry would think that a caller still needs that service.
-The registry learns of real calls from the client's first read of the service, from its
-reports of calls, and from its reports of failed lookups (``Misses``).
+The client watches the instance list of each service that it has called. So even a
+service that is rarely called can be reached while the registry is down.
+
+The registry records which clients call a service, but watching does not count as
+calling. If it did, the registry would think that a caller still needs a job that has
+finished and has no instances left. Instead, the registry learns of real calls from the
+client's first read of the service, from its reports of calls, and from its reports of
+failed lookups (``Misses``).
 """
 
 import asyncio
@@ -68,17 +70,18 @@ LATE_S, LOOK_EACH_S = 1.0, 0.5
 # The maximum number of watched services. Each called service is watched. At this limit,
 # the least recently used view is closed.
 MAX_VIEWS = 1_000
-# The maximum number of concurrent lookups of service names. If the current replica
-# fails, the retry budget is large enough for this many lookups to retry at another
-# replica.
+# The most lookups of service names that may run at once. If the current replica fails,
+# they all need a retry at another replica. The client's retry budget is large enough
+# for this many.
 MAX_LOOKUPS = 12
 # How long to wait before a name without instances is looked up again. LOOK_AGAIN_S
 # applies if the client watches that service, and UNKNOWN_AGAIN_S if it does not.
 LOOK_AGAIN_S, UNKNOWN_AGAIN_S = 5.0, 1.0
-# A URL may have lost the letter case of a name. So even if a service of that name is
-# already watched, a call first asks the registry for other spellings (such as `Shop`
-# for `shop`). The call waits at most SPELLING_S for the result. If the watched service
-# has no instances, the call waits only EMPTY_SPELLING_S.
+# HTTP libraries convert the service's name in a URL to lower case, so `shop` in a URL
+# may mean the service `Shop`. Even if the client already watches `shop`, a call
+# therefore first asks the registry for other spellings. The call waits at most
+# SPELLING_S for the answer, or only EMPTY_SPELLING_S if the watched service has no
+# instances.
 SPELLING_S, EMPTY_SPELLING_S = 1.0, 0.2
 NOT_PERMITTED = 403
 CASE_NOTE = (
@@ -105,17 +108,19 @@ class Choice(TypedDict, total=False):
 class Call(CallState):
     """One call in progress."""
 
-    # ``is_first`` is False for a retry. ``key_hash`` is the hash of the routing key.
-    # The hash is set only for a first try, and only if the service has several
-    # versions.
+    # ``is_first`` is True for the first try of a request, and False for a retry.
+    # ``key_hash`` is the hash of the call's routing key. It is computed only for a
+    # first try to a service that has several versions, and is 0 otherwise.
     is_first, key_hash = True, 0
-    # Flags for a call that keeps waiting for its response:
+    # These flags record what was already done for a call that is still waiting for its
+    # response:
     #
-    # - ``was_compared``: the statistics that compare versions have counted the call as
-    #   given up.
-    # - ``was_hung``: the call was reported as HUNG instead of OVERDUE, because the
-    #   registry has sent no limit for overdue calls (older replicas send none).
-    # - ``was_late``: the call has waited for LATE_S.
+    # - ``was_compared``: the call was counted as "given up" in the statistics that
+    #   compare the service's versions.
+    # - ``was_hung``: the call was reported with the outcome HUNG. The usual outcome for
+    #   a call that has waited too long is OVERDUE. HUNG is used if the registry has not
+    #   told us how long is too long (older replicas do not).
+    # - ``was_late``: the call has waited for LATE_S, and was handled as a late call.
     was_compared = was_hung = was_late = False
     # Called on the client's loop every LOOK_EACH_S, once the call has waited for
     # LATE_S.
@@ -138,15 +143,17 @@ class Calls:
         self._reporter = reporter
         self._trials = trials
         self._views: dict[str, View] = {}
-        # Maps a name in a URL to (registered name, time). After that time, the name is
-        # looked up again if the service has no instance.
+        # Caches which service a name in a URL refers to. Each value is the service's
+        # registered name, and an expiry time. The expiry matters only if the service
+        # has no instance: the name is then looked up again after that time.
         self._found: dict[UrlName, tuple[str, float]] = {}
         self._refused = BoundedMap[UrlName, tuple[Refused, float]](MAX_VIEWS)
         self._beginning: dict[object, asyncio.Task[View]] = {}
         self._lookups = asyncio.Semaphore(MAX_LOOKUPS)
         self._kept: set[str] = set()
-        # Once this many watched services have no instances, the client starts to watch
-        # a service named in a URL only if the registry knows that service.
+        # The limit on watched services that have no instances. Below the limit, the
+        # client watches any service that a URL names, even an unknown one. At the
+        # limit, it starts to watch a service only if the registry knows that service.
         self.max_empty_views = MAX_VIEWS
         # The OpenTelemetry kind of a call's span. It is not CLIENT, because in an
         # application the HTTP library's instrumentation creates the CLIENT span.
@@ -158,8 +165,9 @@ class Calls:
         self._report_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.bodies = Bodies()
-        # How many calls the caller has abandoned, for metrics. If an abandoned call was
-        # hanging, it counts only under ``HUNG``, and not also under ``GIVEN_UP``.
+        # For metrics: how many calls the caller has stopped waiting for. A call that
+        # was judged to be hanging counts under ``HUNG``, and any other under
+        # ``GIVEN_UP``. No call counts under both.
         self.abandoned = {GIVEN_UP: 0, HUNG: 0}
 
     @property
@@ -188,7 +196,11 @@ class Calls:
             await self._source.asker.look("/services", timeout_s=timeout_s)
 
     def keep(self, name: str) -> None:
-        """Exempt a service from the limits on views, so it stays watched once found."""
+        """Make sure that a service stays watched once it has been found.
+
+        The limits on the number of watched services, such as MAX_VIEWS, then do not
+        apply to this service.
+        """
         self._kept.add(name.lower())
 
     async def find(self, wanted: UrlName, wait_s: float = math.inf) -> View:
@@ -304,11 +316,14 @@ class Calls:
     def _report_waiting(self, call: Call, waited_s: float) -> None:
         """Report a call that has waited so long that it may never end.
 
-        After ``HANGS_S``, the statistics that compare a service's versions count the
-        call as given up. If the call fails later, they also count that failure. But
-        they ignore a later success, because long polls would distort the comparison:
-        the long polls to an old version would already be succeeding, while those to a
-        new canary would all still be waiting. The canary would then look worse.
+        Such a call also affects the statistics that compare a service's versions. Once
+        it has waited for ``HANGS_S``, they count it as given up. If the call fails
+        later, they also count that failure.
+
+        But if it succeeds later, they ignore the success, because long polls would
+        distort the comparison. Long polls to an old version would already be
+        succeeding, while those to a new canary would all still be waiting. The canary
+        would then look worse.
         """
         limit_s = self._reporter.overdue_s.get(call.service, 0.0)
         name = name_of(call.instance)
@@ -362,9 +377,9 @@ class Calls:
     def _remember(self, wanted: UrlName, view: View) -> View:
         self._refused.pop(wanted, None)
         if wanted not in self._found and len(self._found) >= 4 * MAX_VIEWS:
-            # Evict the newest entry, not the oldest. In a flood of different spellings,
-            # each then evicts only the previous spelling, and the older names stay
-            # cached.
+            # The cache is full. Evict its newest entry, not its oldest. If URLs spell a
+            # service's name in very many ways, each new spelling then evicts only the
+            # previous one, and the older names stay cached.
             self._found.popitem()
         self._found[wanted] = view.name, time.monotonic() + LOOK_AGAIN_S
         return view
@@ -375,19 +390,21 @@ class Calls:
         self._refused.put(wanted, (error, time.monotonic() + for_s))
 
     async def _view_of(self, wanted: UrlName, *, is_repeated: bool) -> View:
-        """Look up the service in a URL, and return its view.
+        """Look up the service that a URL names, and return its view.
 
-        A trailing ``:8080`` is first tried as part of the name, and then ignored as a
-        port.
+        In a name such as ``shop:8080``, the ending may be a part of the service's name,
+        or a port. So the whole name is tried first. If that finds no service, the
+        ending is taken for a port, and ``shop`` is tried.
         """
         try:
             is_plain = wanted.is_exact and not wanted.has_port
             if is_plain and await self._has_instances(wanted.name):
                 return await self.view(wanted.name)
             name = await self._registered_name(wanted)
-            # If a name was not found before and is requested again, it probably belongs
-            # to a stopped service, and is not a typo. So let the registry record this
-            # client as a caller of that service.
+            # If we are at the limit of watched services, watch this one only if it
+            # exists. ``is_repeated`` means that an earlier lookup of the name has
+            # failed. A name that is requested again is probably a stopped service and
+            # not a typo, so the registry should then record this client as its caller.
             if self._has_room(name) or await self._source.exists(
                 name, is_noted=is_repeated
             ):
@@ -401,16 +418,21 @@ class Calls:
         raise NoInstance(f"{name} has no healthy instance", code="no_instance")
 
     def _has_room(self, name: str) -> bool:
-        """True if the limits allow watching ``name``, even as an unknown service."""
+        """True if we may watch ``name`` without checking that the service exists.
+
+        That is the case while the client is below its limits on watched services. It is
+        also the case if the service is watched already, or was passed to ``keep``.
+        """
         if name in self._views or name.lower() in self._kept:
             return True
         empty = sum(not view.instances for view in self._views.values())
         return empty < self.max_empty_views and len(self._views) < MAX_VIEWS
 
     async def _has_instances(self, name: str) -> bool:
-        """True if a service with this name has instances. The name may be a typo.
+        """True if a service with this name has instances.
 
-        This lookup does not make the registry record this client as a caller.
+        The name may be a typo, so this lookup does not make the registry record this
+        client as a caller of the service.
         """
         view = self._views.get(name)
         return bool(view.instances if view else await self._source.peek(name))
@@ -426,8 +448,9 @@ class Calls:
         try:
             found = await alike(wanted.name, read)
         except Refused, Unavailable:
-            # A token that is limited to some services is not allowed to list the names
-            # of all services.
+            # We could not list the services to find other spellings of the name. For
+            # example, a token that is limited to some services may not list them all.
+            # So use the name as the URL spells it.
             return wanted.name
         names = list(dict.fromkeys(meant[name] or name for name in found))
         if wanted.has_port and not names:
@@ -435,9 +458,10 @@ class Calls:
         return choose(wanted, names)
 
     async def refresh(self, view: View) -> None:
-        """Reread a view's service, and its failover services, from the registry.
+        """Read the view's service and its failover services from the registry again.
 
-        This also accepts a view that ``watch`` has returned.
+        ``view`` need not be one of this object's own views. It can also be a view that
+        the client's ``watch`` method has returned.
         """
         await self._source.refresh(view)
 
@@ -451,9 +475,10 @@ class Calls:
     ) -> Iterator[Call]:
         """Pick an instance, and count the outcome of the ``with`` block.
 
-        ``wait_s`` is how long the thread may block while the requested tags, such as
-        ``leader``, move to another instance. Async code must not block, so it awaits
-        ``View.await_hand_over`` beforehand instead.
+        The call may need a tag such as ``leader`` that is just moving from one instance
+        to another. ``wait_s`` is how long the thread may then block until an instance
+        has the tag. Async code must not block, so it awaits ``View.await_hand_over``
+        beforehand instead.
 
         Raises NoInstance. Any thread may call this method.
         """
@@ -540,8 +565,9 @@ class Calls:
             took_s=took_s,
             is_slow=call.is_slow,
             first=first,
-            # The circuit breakers have already counted an overdue call when it was
-            # reported. Mark the call as excused, so that they do not count it twice.
+            # If this call was reported as OVERDUE while it was waiting, the circuit
+            # breakers have counted it already. ``is_excused`` tells them not to count
+            # it a second time.
             is_excused=call.is_excused or (call.is_overdue and not call.was_hung),
             key=call.key,
             status=status,
@@ -576,7 +602,11 @@ class Calls:
             raise
 
     def _permit(self, view: View, choice: Choice, tags: Tags) -> Permit | None:
-        """Return a permit if this call should be a trial call. Retries get none."""
+        """Decide whether this call should test an ejected instance (a trial call).
+
+        If so, return the registry's permit for that trial call, which names the
+        instance. Otherwise return None. A retry is never used as a trial call.
+        """
         if choice.get("exclude"):
             return None
         is_suitable = view.suitable_for_trial(
@@ -602,10 +632,11 @@ def _is_callers_fault(call: Call) -> bool:
 
 
 def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
-    """Return the outcome to report for a call whose meaning is not ``ok``.
+    """Return the outcome to report to the registry for a call that was not ok.
 
-    The registry decides by the outcome alone whether the call has failed, and not by
-    its HTTP status.
+    ``meaning`` is how this client has classified the call's result, such as ``failed``
+    or ``client_error``. The reported outcome must express that: the registry decides by
+    the outcome alone whether the call has failed, and not by its HTTP status.
     """
     if meaning == "given_up" and not call.was_hung:
         return HUNG if call.has_hung else GIVEN_UP
@@ -613,5 +644,6 @@ def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
         return SUCCESS if meaning == "client_error" else CANCELLED
     if outcome in (NOT_CONNECTED, RESET, "timeout"):
         return outcome
-    # The outcome "error" blames the whole service, so use it only for a 5xx response.
+    # The registry takes the outcome "error" for a 5xx response, and blames the whole
+    # service for it. So report any other failure as RESET.
     return "error" if call.status >= 500 else RESET
