@@ -26,9 +26,10 @@ TEST_KEY, TEST_VALUE = "registry-test", "true"
 # Separates a service's name from its datacenter, as in `shop@west`; see
 # ``remote_names``.
 MARK = "@"
-# A link appends this mark to a copy's digest if the copy's version was rolled back or
-# retired (``is_held_back``). The mark is in the digest because replicas of version
-# 0.4.0 store any digest, but would drop a new field and refuse a new annotation.
+# Marks an instance of another datacenter whose version was rolled back or retired
+# there; see ``is_held_back``. The link that copies the instance appends this text to
+# ``Copy.digest``. We use the digest because replicas of version 0.4.0 store any digest
+# unchanged. They would drop a new field, and refuse a new annotation.
 HELD_BACK_MARK = "+held_back"
 
 MetadataValue = str | int | float | bool
@@ -74,9 +75,10 @@ class Check(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     failures: int = 0
     successes: int = 0
     expected_status: int = 0
-    # Schema 8. A lenient check approximates a check that the registry cannot run, so it
-    # might never pass. If it passes, the instance counts as alive. If it fails, the
-    # instance stays healthy as long as it sends heartbeats.
+    # A lenient check is our best guess at a check that the registry cannot run itself.
+    # The guess may be wrong, so the check might never pass. Therefore a failure does
+    # not make the instance unhealthy as long as the instance sends heartbeats. If the
+    # check passes, the instance counts as alive. Schema 8.
     is_lenient: bool = False
     # Schema 8. A second probe for a lenient check. The check passes if either probe
     # passes.
@@ -97,13 +99,17 @@ REPORTED_KIND = "reported"
 # Every HTTP probe has this header, so that no replica mistakes the probe for a local
 # client. A check can change the value, but cannot remove the header.
 PROBE_HEADER = "X-Registry-Probe"
-# This header marks a check whose registration came from outside the replica's machine.
-# The mark is a header because a new field would need a new schema. A header also works
-# in a cluster whose upgrade is not finalized.
+# This header is added to a check that does more than read, such as a POST, if the
+# client that registered it is not on the replica's machine. Such a check may not probe
+# loopback addresses. We store this fact as a header because a new field of the check
+# would need a new schema. A header also works in a cluster whose upgrade is not
+# finalized.
 FROM_ELSEWHERE = (PROBE_HEADER, "registered from another machine")
-# A value of PROBE_HEADER with this prefix carries the check's ``alias``. Unlike a new
-# field, a header needs no new schema: older replicas simply store the header, and probe
-# the check's address without the alias.
+# A check's URL may name a host, such as localhost, that we replace with another
+# address. The original host name (the check's ``alias``) is then stored in a
+# PROBE_HEADER, after this prefix. We use a header because a new field would need a new
+# schema. Older replicas simply store the header, and probe the check's address without
+# the alias.
 WRITTEN_AS = "written as "
 
 
@@ -153,7 +159,11 @@ class NamedCheck(Check, frozen=True, gc=False, kw_only=True, omit_defaults=True)
 
     @property
     def alias(self) -> str:
-        """The host name in the check's original URL, such as localhost; else empty."""
+        """The host name that the client wrote in the check's URL, if we replaced it.
+
+        For example, the client may have written localhost. The result is empty if no
+        such name was recorded.
+        """
         marks = (value for name, value in self.headers if name == PROBE_HEADER)
         found = next((mark for mark in marks if mark.startswith(WRITTEN_AS)), "")
         return found.removeprefix(WRITTEN_AS)
@@ -170,7 +180,7 @@ class CheckFinding(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class CheckResult(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """The last finding of a named check, as the catalog keeps it."""
+    """The result of a named check's last probe or report, as the catalog stores it."""
 
     check_id: str
     state: CheckState
@@ -205,7 +215,8 @@ class Bar(
     See ``name_claims``.
     """
 
-    # The name and tag that the registration failed to claim.
+    # The service name that the registration may not use, and the tag that goes with it.
+    # A tag matters because it is part of a DNS name, as in `primary.db`.
     name: ServiceName
     tag: str
     # The service that had the name first.
@@ -236,11 +247,12 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     # catalog does not interpret these pairs. Unlike metadata, they are not shown to
     # other clients.
     annotations: tuple[tuple[str, str], ...] = ()
-    # This field and the three below need schema 9. Until the cluster has switched to
-    # that schema, the catalog ignores the four fields, as older versions do. So a
-    # command may carry them without requiring schema 9.
+    # The next four fields were added in schema 9. Until the cluster has switched to
+    # that schema, the catalog ignores them, just as older versions do. So it is safe to
+    # send a command with these fields before the switch.
     #
-    # True if the registration is an instance of its own, even at a shared address.
+    # True if the registration is an instance of its own. Normally, all registrations of
+    # a service at one address form one instance.
     is_separate: bool = False
     # True if the registration can coexist with those of other services at its address:
     # it does not end them, and they do not end it.
@@ -248,8 +260,9 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
     # The names and addresses of the machine that the instance runs on. If empty,
     # ``host`` is used.
     machine: tuple[str, ...] = ()
-    # The address from which the registration was sent. It is set only if a check may
-    # store response bodies that come from that address.
+    # The address of the client that sent the registration. When an HTTP check fails,
+    # the registry may store the response's body if it came from this same address.
+    # Empty if that does not apply, for example because there is no HTTP check.
     origin: str = ""
     # Set if a sync maintains this registration. Schema 10.
     copy: Copy | None = None
@@ -278,7 +291,10 @@ class InstanceDescription(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def has_single_check(self) -> bool:
-        """True if it has an unnamed check. The result of such a check is not stored."""
+        """True if the instance has a ``check`` or a ``health_endpoint``.
+
+        Unlike the named checks in ``checks``, such a check has no stored result.
+        """
         return self.check is not None or bool(self.health_endpoint)
 
     @property
@@ -348,7 +364,7 @@ class Registration(
 
     @property
     def probed(self) -> Check | None:
-        """Its first check that is probed, if any."""
+        """The registration's first check that the registry probes itself, or None."""
         if self.check is not None:
             return self.check
         if self.health_endpoint:
@@ -369,8 +385,9 @@ class Drain(
 
     reason: str
     at_ms: int
-    # The log position of the Drain command. A later command that refers to this drain
-    # by another position is stale.
+    # The log position of the command that began this drain. A later command for this
+    # drain carries the position too. If the two differ, that command was meant for
+    # another drain, and is stale.
     position: int
     # How long the drain lasts, by the leader's monotonic clock. 0 means until it is
     # ended by an undrain.
@@ -454,8 +471,9 @@ class Breaker(
     cause: str
     # The wall time of the transition. For display only.
     since_ms: int
-    # The log position of the last transition. A command that names another epoch is
-    # stale.
+    # The log position of the breaker's last change of state. A command for this breaker
+    # carries the epoch that it expects. If the two differ, the breaker has changed
+    # meanwhile, and the command is stale.
     epoch: int
     # How many times in a row the breaker has opened, without a quiet period between.
     ejections: int = 0

@@ -1,6 +1,11 @@
 """Builds the aiohttp application: the routes of all protocols behind our middlewares.
 
-queue and errors -> ``Mount.before_guard`` -> guard -> ``Mount.before_handler``
+A request passes through four middlewares before it reaches its handler:
+
+1. ``outermost`` queues the request under overload, and turns errors into responses.
+2. ``Mount.before_guard`` is a hook of the protocol that the request is for.
+3. The guard checks the client's permissions (`guard.py`).
+4. ``Mount.before_handler`` is a second hook of that protocol.
 """
 
 from collections.abc import Awaitable, Callable
@@ -80,10 +85,11 @@ def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Appl
 
 
 def claim_connection(context: ServerContext, request: Request) -> str:
-    """Return the user of a request, and count its connection for that user.
+    """Return the user of a request, and assign the connection to that user.
 
-    If tokens are on, a request without a token does not identify its user, so it does
-    not change who the connection is counted for.
+    The connection then counts towards that user's share of the connection limit. If
+    tokens are on and the request has no token, we cannot tell who sent it, so the
+    connection's user stays as it was.
     """
     user = user_of(request)
     if context.gate.is_open or judged_grant(request) is not None:
@@ -92,10 +98,11 @@ def claim_connection(context: ServerContext, request: Request) -> str:
 
 
 async def _answer(route: Route, request: web.Request) -> Any:
-    """Call the handler.
+    """Call the route's handler, and return its result.
 
-    Only a coroutine function may return our own response types to aiohttp, hence this
-    wrapper. The middleware ``guarded`` converts them.
+    Our handlers may return response types of our own. aiohttp accepts such a result
+    only from a coroutine function, so this wrapper is one. The middleware ``guarded``
+    later converts the result to an aiohttp response.
     """
     return await route.handler(request)
 
@@ -195,7 +202,9 @@ def refusing_as_problems(
         except web.HTTPException as refusal:
             raised = refusal
         except UnicodeEncodeError:
-            # aiohttp's error quotes the header, which may not be valid text.
+            # aiohttp failed to build its error for an unknown ``Expect`` header. That
+            # error quotes the header, whose bytes may not be valid text. So use the
+            # same error without the quote.
             raised = web.HTTPExpectationFailed()
         assert isinstance(request, web.Request)
 

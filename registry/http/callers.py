@@ -45,11 +45,14 @@ def said_in(headers: Mapping[str, str]) -> str | None:
 
 
 def origin_in(headers: Mapping[str, str]) -> str | None:
-    """Return the address of a client behind a proxy.
+    """Return the address of a client whose request came through a proxy.
 
-    Return None if the client is on the proxy's machine, so that the proxy's address
-    applies. Return "" if the proxy names no address: using the proxy's address would
-    then wrongly attribute the request to a service on the proxy's machine.
+    The proxy names that address in a header. There are two special cases:
+
+    - If the proxy names a loopback address, return None. The client runs on the proxy's
+      machine, so the proxy's own address is also the client's.
+    - If the proxy names no address, return "". Falling back to the proxy's address
+      would wrongly attribute the request to a service on the proxy's machine.
     """
     named = named_address(headers)
     return None if named and is_loopback(named) else named
@@ -104,8 +107,11 @@ def note(
 ) -> None:
     """Record which services an authorized request looks up.
 
-    ``CachedAnswers`` and ``Watchers`` record the lookup again when they repeat the
-    response. ``name`` is the name that the caller gives itself in the body.
+    The lookup is also stored in the request, so that it can be recorded again later: by
+    ``CachedAnswers`` when it serves the same response from its cache, and by
+    ``Watchers`` while the request waits for changes.
+
+    ``name`` is the name that the caller gives itself in the request's body.
     """
     if (client := client_of(request)) is None:
         return

@@ -29,11 +29,14 @@ from registry.replication.context import ReplicaContext
 from registry.routing.callers.lookups import Lookups
 from registry.telemetry.metrics import Metrics
 
-# A read of the key-value store gets this shorter deadline if the leader has already
-# been silent for longer than the normal request deadline. `consul lock` kills its child
-# process only after four failed reads. If each read took the normal deadline, the
-# session of `consul lock` could expire before the fourth failure. With no wait at all,
-# Patroni would retry in a tight loop.
+# How long a read of the key-value store waits for a leader if this replica is
+# partitioned, which means that it has not heard from the leader for longer than the
+# normal request deadline.
+#
+# The wait is short because of `consul lock`, which kills its child process only after
+# four failed reads. If each read took the normal deadline, the session that holds the
+# lock could expire before the fourth failure. The wait is not zero, because Patroni
+# would then retry in a tight loop.
 PARTITIONED_WAIT_S = 1.0
 
 
@@ -141,7 +144,11 @@ class ServerContext(ReplicaContext):
         return self.clock.now_s() + self.config.request_deadline_seconds
 
     def keys_deadline_s(self) -> float:
-        """Like ``deadline_s``, for a key-value request that waits for a leader."""
+        """Return the deadline for a key-value request that waits for a leader.
+
+        This is normally the same as ``deadline_s``. But if the leader has already been
+        silent for longer than that wait, the request gets at most PARTITIONED_WAIT_S.
+        """
         wait_s = self.config.request_deadline_seconds
         if (self.view().contact_age_s or 0.0) > wait_s:
             wait_s = min(wait_s, PARTITIONED_WAIT_S)
@@ -188,9 +195,11 @@ class ServerContext(ReplicaContext):
     async def read_values(
         self, request: Request, max_bytes: int, too_large: str
     ) -> bytes:
-        """Like ``read_large_body``, for a body whose write may take long to commit.
+        """Read a large body that holds values for the key-value store.
 
-        Also raises Overloaded if too many such bodies are in memory.
+        Such a body stays in memory until its write is committed, which may take long.
+        So, unlike ``read_large_body``, this also raises Overloaded if too many of these
+        bodies are in memory already.
         """
         if isinstance(request, PlainRequest):
             return await self.read_body(request)

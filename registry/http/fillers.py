@@ -1,4 +1,8 @@
-"""Reports the usage of a limit, and what the heaviest user uses its part for."""
+"""Reports how full a limit is, and what fills it.
+
+For example, the limit on connections may be nearly reached because the user with the
+most connections uses them to watch one service.
+"""
 
 from collections import Counter
 from collections.abc import Callable
@@ -10,9 +14,9 @@ from registry.wire.limits import FillerKind, LimitUse
 
 SAMPLE_SIZE = 200
 
-# What one counted item, such as a connection, is used for. For example, this can be the
-# service that the connection watches. If the use is unknown, this holds the client's
-# address instead.
+# What a connection, or another item that counts towards a limit, is used for. It is a
+# kind and a name, such as ("services", "shop") for a connection that watches `shop`. If
+# the use is unknown, the kind is "address", and the name is the client's address.
 Filler = tuple[FillerKind, str]
 
 

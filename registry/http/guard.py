@@ -3,8 +3,9 @@
     request -> rule of its path -> gate: which client? -> handler -> audit log
                                       \\-> 401, 403
 
-If the service is in the body, the handler checks the permission (``permit``), because
-only the handler can parse the body.
+Some requests name their service in the body instead of the path. Only the handler can
+parse the body, so for these requests the handler checks the permission, by calling
+``permit``.
 """
 
 from dataclasses import replace
@@ -157,24 +158,30 @@ class Guard:
         caller: ConnectionPeer,
         token: str | None,
     ) -> Grant | None:
-        """Like ``Gate.admit_optional``, but refuse two more kinds of request.
+        """Return the client's grant for a request to the key-value store.
 
-        These are requests from foreign web pages, and blocking queries whose client has
-        lost its permission while waiting.
+        As in ``Gate.admit_optional``, a client without the permission gets the empty
+        grant ``STRANGER`` instead of an error. But this method raises in two more
+        cases:
+
+        - another site's web page has made a browser send the request;
+        - the request is a blocking query, and its client lost the permission meanwhile.
         """
         gate = self._context.gate
         grant = gate.admit_optional(caller, token, permission)
         if grant is STRANGER:
             if (former := judged_grant(request)) is not None and former is not STRANGER:
-                # The client lost its permission during a blocking query. Raise an
-                # error, because the client would take "not found" to mean that the key
-                # was deleted.
+                # The client lost its permission during a blocking query. As a
+                # ``STRANGER``, it would get "not found", and would conclude that the
+                # key was deleted. So raise an error instead.
                 gate.admit(caller, token)
                 raise NotPermitted(
                     f"the client {former.name!r} has lost its {permission}"
                 )
         elif page_refusal:
-            # The key-value store is not enabled yet, so respond as version 0.3.0 did.
+            # The request came from a web page that we must refuse. But if the key-value
+            # store is not enabled yet, treat the client as one without the permission,
+            # so that it gets the same response as from version 0.3.0.
             if not self._context.catalog.rules.keys:
                 return STRANGER
             raise SentByPage(page_refusal)
@@ -200,9 +207,10 @@ class Guard:
         if rule.is_by_id:
             service_id = request.match_info["service_id"]
             if self._context.short_ids.may_be_short(service_id):
-                # Only the rules for drains set both ``is_by_id`` and
-                # ``is_local``. A drain applies to an address, so resolve the id by
-                # address.
+                # Expand the short id to a full one. A drain applies to an address
+                # instead of one registration, so for a drain we resolve the id by
+                # address. We recognize a drain by ``is_local``: among the rules with
+                # ``is_by_id``, only those for drains set it.
                 service_id = await _meant(
                     self._context,
                     request,
@@ -254,7 +262,12 @@ async def _meant(
     *,
     by_address: bool,
 ) -> ServiceId:
-    """Resolve a short id among the services for which the client has ``permission``."""
+    """Return the full registration id for the id in the request's path.
+
+    The client may have sent a short id (see `short_ids.py`), which can match several
+    registrations. We first look among the services for which the client has
+    ``permission``. If nothing matches, the id is returned as it was sent.
+    """
     sent, short_ids = ServiceId(request.match_info["service_id"]), context.short_ids
 
     def covers(permission: Permission, service: str) -> bool:
@@ -294,8 +307,8 @@ def _is_login_probe(request: Request, error: RegistryError) -> bool:
 def _is_by_browser(request: Request) -> bool:
     if request.method in pages.READS:
         return pages.may_be_browser(request.headers)
-    # A write needs no special test for headless browsers, because even they send Origin
-    # with a write.
+    # ``may_be_browser`` has an extra test for headless browsers. A write does not need
+    # that test, because even a headless browser sends the Origin header with a write.
     return pages.is_by_browser(request.headers)
 
 
@@ -311,15 +324,21 @@ def _page_refusal(request: Request, gate: Gate) -> str:
 def _recheck_permission(
     request: Request, permission: Permission, patterns: tuple[str, ...]
 ) -> None:
-    """Raise if a streaming client has lost the permission for one of its patterns."""
+    """Raise if the client of a stream has lost a part of ``permission``.
+
+    ``patterns`` are the service name patterns for which the client had that permission
+    when the stream began.
+    """
     if judge_again(request):
         permit(request, permission, *patterns)
 
 
 def page_obstacle(request: web.Request, gate: Gate) -> str:
-    """Return why the console may not write at the address that this request used.
+    """Return why the web console may not send writes to this URL, or "" if it may.
 
-    Return "" if the console may write there. The client's permissions still apply.
+    A client that logs in with a token may write at any URL. Without tokens, the browser
+    must have opened the console at `localhost`. In either case, the client's
+    permissions are checked separately.
     """
     return "" if _is_known_by_token(request, gate) else pages.unsafe_address(request)
 
@@ -338,9 +357,10 @@ def permit(request: Request, permission: Permission, *services: str) -> None:
 
 
 def permit_found(request: Request, permission: Permission, *services: str) -> None:
-    """Like ``permit``, but a refusal names only services that the client may discover.
+    """Like ``permit``, for services that the client did not name itself.
 
-    Use this for services that were found in the catalog.
+    Use this for services that the handler found in the catalog. The error message names
+    such a service only if the client may discover it.
     """
     demand_for_found(judged_grant(request), permission, *services)
 
@@ -362,9 +382,11 @@ def judged_grant(request: Request) -> Grant | None:
 
 
 def signed(request: Request, reason: str) -> str:
-    """Add a person's name to the reason for an action, so that the history shows it.
+    """Return ``reason`` with "by NAME" in front, if a person sent the request.
 
-    A program's name is left out, as it may reveal a service (see ``token_name_for``).
+    That way, the history shows who took the action. NAME is the name of the person's
+    token. If the token belongs to a program, ``reason`` stays as it is, because the
+    name of such a token may reveal a service (see ``token_name_for``).
     """
     grant = judged_grant(request)
     if grant is None or not grant.is_person:
@@ -383,10 +405,11 @@ def user_of(request: Request) -> str:
 
 
 def judged_service(request: Request) -> str:
-    """Return the service that the id in the path was authorized for, or "".
+    """Return the service that owns the registration id in the path, or "".
 
-    Use this instead of looking up the id again: the id may belong to another service by
-    the time that the body has arrived.
+    This is the service for which the guard checked the client's permission. Use it
+    instead of looking up the id again: by the time that the body has arrived, the id
+    may belong to another service.
     """
     return request[JUDGED].service if JUDGED in request else ""
 

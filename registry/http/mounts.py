@@ -84,9 +84,10 @@ class Mount:
     authorization: Callable[[Request], str | None]
     # Returns the response for an error, also for an unknown path under the prefix.
     error_response: Callable[[Request, RegistryError], web.Response]
-    # Returns True if `GET /refusals` and `GET /why` may show the refusal of this
-    # request. To read those two paths, a client needs only permissions for services. So
-    # those paths must show only requests that are about services.
+    # Returns True if this request is about services. If such a request is refused, `GET
+    # /refusals` and `GET /why` may show the refusal. They must not show other requests,
+    # such as writes of keys, because permissions for services are all that a client
+    # needs to call those two endpoints.
     is_about_services: Callable[[Request], bool] = lambda _: True
     # Called when this replica stops, to end the requests that wait for changes.
     end_watches: Callable[[], None] = lambda: None

@@ -71,8 +71,8 @@ class RefusalLog:
         if not is_kept or error.is_routine:
             return
         if isinstance(error, NotOffered):
-            # Clients retry forever after this error. ``ClientTroubles`` counts it
-            # instead.
+            # Do not store this refusal, because clients retry forever after it. It is
+            # counted in ``ClientTroubles`` instead.
             return
         sent = _sent(request, path)
         if isinstance(error, FREQUENT) and self._refusals.has_just(

@@ -16,12 +16,13 @@ from registry.routing.callers.lookups import Seen
 
 NO_QUERY = URL().query
 
-# A service name, or a function that returns the services that a request currently
-# refers to. The function gets three facts about the caller: the name that it declares,
-# its token's name and its address.
+# The services that a request looks up. This is either one service name, or a function
+# that returns the current list of names. The function's argument describes the caller:
+# (the name that the caller gives itself, the name of its token, its address).
 Services = str | Callable[[tuple[str, str, str]], Iterable[str]]
-# Like a ``Lookup``: (services, how the caller asks for them, the caller's declared
-# name, its token's name).
+# What a request looks up, and who asks. The items are: the services, the way of lookup
+# (such as "read" or "watch"), the name that the caller gives itself, and the name of
+# its token. Unlike a ``Lookup``, this can cover several services.
 Asked = tuple[Services, str, str, str]
 # The lookup that a request makes, and the caller's address; see ``callers.note``.
 ASKED: web.RequestKey[tuple[Asked, str]] = web.RequestKey("asked")
@@ -115,7 +116,7 @@ class Client(Protocol):
         """
 
     def belong_to(self, user: str) -> None:
-        """Count the connection for this user from now on."""
+        """Count this connection towards ``user``'s share of the connection limit."""
 
     def end_soon(self) -> None:
         """Close the connection after its next response."""

@@ -129,7 +129,9 @@ class ApiServer:
         self._backlog = Backlog(context.overload, context.clock.now_s)
         self._admin_socket = admin_socket
         self._listener: asyncio.Server | None = None
-        # Listeners on duplicates of the same sockets, and the separate IPv4 listener.
+        # The listeners besides ``_listener``. One of them may listen on IPv4 if the
+        # host is ``::``. The others listen on duplicates of the listening sockets, so
+        # that several connections are accepted at a time; see ACCEPTED_AT_ONCE.
         self._more_listeners: list[asyncio.Server] = []
         self._admin_listener: asyncio.Server | None = None
         self._sweep: asyncio.Task[None] | None = None

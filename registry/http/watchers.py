@@ -44,9 +44,10 @@ MEMORY_SHARE = 0.95
 # Memory is measured again after every MEASURE_EACH_BYTES sent to streams. If memory is
 # running out, the heaviest user's streams are ended during the next SHED_FOR_S.
 MEASURE_EACH_BYTES, SHED_FOR_S = 1024**2, 0.5
-# If at least CROWD clients wait for a lock, one client is woken first, and the others
-# HEAD_START_S later. If only two wait, both are woken at once, because one of them may
-# be the lock's holder.
+# When a lock changes and at least CROWD clients wait for it, one client is woken first,
+# and the others HEAD_START_S later; see ``_start_race``. Two waiting clients are both
+# woken at once, because one of the two may be the lock's holder rather than a
+# competitor.
 CROWD, HEAD_START_S = 3, 0.025
 # Token changes are detected by polling, as another thread reads the tokens file.
 CHECK_TOKENS_S = 0.1
@@ -104,22 +105,31 @@ class Watchers:
 
     @property
     def _limit(self) -> int:
-        """The current limit on watchers.
+        """The maximum number of watchers at the moment.
 
-        Low memory never pushes the limit below the current number of watchers. That way
-        only the user with the most watchers is refused, and closing that user's
-        connections makes room for the others.
+        If memory is low, the limit drops, but not below the current number of watchers.
+        With a lower limit, new watchers of all users could be refused. This way, only
+        the user with the most watchers is refused, and closing that user's connections
+        makes room for the other users.
         """
         if self.fitting is None:
             return self.max_count
         return min(self.max_count, max(self.count, int(MEMORY_SHARE * self.fitting)))
 
     def use(self) -> LimitUse:
-        """Return the watcher limit's usage, and what the heaviest user watches."""
+        """Return how full the limit on watchers is.
+
+        If it is nearly full, the result also says what the user with the most watchers
+        is watching.
+        """
         return self.filling("watchers", self.count, self._limit)
 
     def filling(self, limit: str, used: int, maximum: int) -> LimitUse:
-        """Like ``use``, but for another limit that watchers count towards."""
+        """Return the usage of the named limit, and which watchers fill it.
+
+        ``limit`` can be any limit that watchers count towards, such as the limit on
+        connections. ``used`` and ``maximum`` are that limit's numbers.
+        """
         return use_of(limit, used, maximum, self._held, _watched)
 
     def held_by(self, user: str) -> int:
@@ -200,12 +210,15 @@ class Watchers:
     async def hold[T](
         self, request: web.Request, waiting: asyncio.Future[T]
     ) -> T | None:
-        """Count a request as a watcher until ``waiting`` is done; return its result.
+        """Wait for the future ``waiting``, and return its result.
 
-        Before this returns, the request also waits in the queue of woken queries.
-        ``waiting`` is cancelled if the client disconnects, or if the client's
-        permissions change; the result is then None. Raises TooManyWatchers, or any
-        error that ``judge_again`` raises.
+        Meanwhile, the request counts as a watcher. If the client disconnects or its
+        permissions change, the future is cancelled, and the result is None.
+
+        One change can wake thousands of requests. So before this method returns, the
+        request also waits for its turn in a queue.
+
+        Raises TooManyWatchers, or any error that ``judge_again`` raises.
         """
         try:
             with self.admitted(request, CancelWhenLost(waiting), waiting.cancel):
@@ -238,7 +251,11 @@ class Watchers:
         return partial(self._remove, key, wake)
 
     async def sit_out(self, request: web.Request, held: Held) -> None:
-        """Like ``park``, for aiohttp. A disconnect cancels the calling task."""
+        """Wait until a blocking query must be handled again.
+
+        This is the form of ``park`` for requests that aiohttp handles. If the client
+        disconnects, the calling task is cancelled.
+        """
         connection, woken = cast(ApiProtocol, request.protocol), asyncio.Event()
         leave = self.park(request, held, woken.set)
         lost = CancelWhenLost(cast(asyncio.Task[None], asyncio.current_task()))
@@ -267,12 +284,12 @@ class Watchers:
         return watcher
 
     def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
-        """Wake one of the requests that compete for a lock before the others.
+        """Wake the requests that wait for a lock, giving one of them a head start.
 
-        If all requests were woken together, they would only slow the winner down. The
-        requests that are woken later mostly find the lock taken, and do not try to
-        acquire it. The request to wake first is chosen at random, so that no client
-        always loses.
+        If all requests were woken together, the losers would just slow the winner down.
+        With a head start, the other requests mostly find that the lock is already
+        taken, and do not try to acquire it. The first request is chosen at random, so
+        that no client always loses.
         """
         parked = self._parked.get(key)
         if parked is not None and parked.change is change:

@@ -1,9 +1,11 @@
 """Detects when this replica is overloaded: a heartbeat would have to wait too long.
 
-The signs are that the event loop lags, that a queue on a heartbeat's path is long, or
-that connections are refused. One slow iteration of the loop is not an overload, so two
-measurements in a row must agree. An overload stops the lease clock, for a limited time
-(`health/leases/postponement.py`).
+There are three signs of overload: the event loop lags, a queue that heartbeats pass
+through is long, or connections are refused. One slow iteration of the loop is not an
+overload, so two measurements in a row must show a sign.
+
+An overloaded replica may miss heartbeats. So the time of an overload does not count
+towards the expiry of leases, up to a limit (`health/leases/postponement.py`).
 """
 
 import asyncio
@@ -66,7 +68,11 @@ class Overload:
         self._is_lasting = is_lasting
 
     def problems(self) -> tuple[str, ...]:
-        """Return the problem for the field `degraded`, after a long overload."""
+        """Return ``("overload",)`` if the replica has been overloaded for LASTS_S.
+
+        Otherwise return an empty tuple. The replica reports these problems in the field
+        `degraded` of its status.
+        """
         return (OVERLOAD,) if self._is_lasting else ()
 
     def counters(self) -> dict[str, float]:

@@ -70,8 +70,8 @@ class Target:
     """A cluster's URLs. ``logins`` maps each URL to its `Authorization` header."""
 
     def __init__(self, logins: Mapping[str, str], ca_file: str = "") -> None:
-        # Imported late, because this module loads aiohttp, which would slow down shell
-        # completion.
+        # Import the resolver only now. It loads aiohttp, and an import at the top of
+        # this file would slow down shell completion.
         from registry.support.outbound.resolver import SystemResolver
 
         self.logins, self.ca_file = logins, ca_file
@@ -122,8 +122,9 @@ class Connection:
         """Yield the events of a stream. Raises Failed if the stream breaks."""
         headers = "Accept: text/event-stream\r\nX-Registry-Policies: 1\r\n"
         headers += f"Last-Event-ID: {last_id}\r\n" if last_id else ""
-        # A new stream sends the instance lists at once, unless a proxy buffers the
-        # stream. So wait for the first data only for the short timeout.
+        # A new stream sends the instance lists at once, so its first data must arrive
+        # within the short TIMEOUT_S. If it does not, a proxy may be buffering the
+        # stream. A resumed stream (with ``last_id``) gets the longer SILENCE_S.
         parser, silence_s = EventParser(), SILENCE_S if last_id else TIMEOUT_S
         with self._failing():
             async with asyncio.timeout(TIMEOUT_S):

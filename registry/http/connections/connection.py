@@ -41,9 +41,11 @@ READ_BUFFER_BYTES = 16 * 1024
 READS = ("GET", "HEAD")
 # aiohttp has no exception class for too many headers, only this message.
 TOO_MANY_HEADERS = "Too many headers received"
-# The server cannot tell a close from a half-close, except by timing. A script that
-# half-closes does so right after its request. So if a client ends its input only after
-# waiting this long for a leader, we assume that it has given up.
+# A client that has closed its connection is gone, but a client that has closed only its
+# sending side (a half-close) still reads the response. The server sees an EOF in both
+# cases, and can tell them apart only by timing: a script half-closes right after it has
+# sent its request. So if the EOF arrives after the request has waited this long for a
+# leader, we assume that the client has given up.
 GIVES_UP_AFTER_S = 1.0
 # After the end of the input we poll whether all requests are answered, because aiohttp
 # has no callback for that. These are the first and the longest polling interval.
@@ -51,10 +53,10 @@ FIRST_POLL_S, LOOK_EVERY_S = 0.001, 0.1
 
 
 def judge_long_line(request: web.Request) -> None:
-    """Raise HeadTooLarge for a long request line.
+    """Raise HeadTooLarge for a request whose URL exceeds MAX_LINE_BYTES.
 
-    A write is exempt if the line is long only because of an explanation in the query,
-    such as `reason=`.
+    There is one exception. A write may carry a long free text in its query, for example
+    in `reason=`. Such a write is accepted if its URL is short enough without that text.
     """
     path, mark, query = request.raw_path.partition("?")
     rest = path + _EXPLANATION.sub("", mark + query)
@@ -207,8 +209,8 @@ class ApiProtocol(RequestHandler):
         super().connection_lost(exc)
         if self.listener is not None:
             self.listener.lost()
-        # Break the reference cycles through these callbacks: after `gc.freeze` they
-        # would never be collected.
+        # These two callbacks form reference cycles with this object, so replace them.
+        # Once `gc.freeze` has frozen a cycle, the garbage collector never frees it.
         self.belong_to = lambda _: None
         on_closed, self._on_closed = self._on_closed, lambda: None
         on_closed()
@@ -223,10 +225,10 @@ class ApiProtocol(RequestHandler):
     def listened_by(
         self, listener: ConnectionListener, *, is_watching: bool = False
     ) -> Iterator[None]:
-        """Send the connection's events to ``listener`` while a read is handled.
+        """Send the connection's events to ``listener`` during the ``with`` block.
 
-        With ``is_watching``, the connection closes as soon as the client ends its
-        input.
+        This is meant for read requests. Pass ``is_watching`` for a stream or a blocking
+        query: the connection then closes as soon as the client sends EOF.
         """
         self.listener, self._is_watching = listener, is_watching
         if self.transport is None or isinstance(self.transport, DiscardingTransport):
@@ -263,9 +265,10 @@ class ApiProtocol(RequestHandler):
         return self.answered_s
 
     def drop_transport(self) -> bool:
-        """Drop a lost transport, so that ``connection_lost`` can follow later.
+        """Let go of the transport of a lost connection, and return True.
 
-        If a request has yet to be carried out, keep the transport and return False.
+        The calling code can then call ``connection_lost`` at a later time. But if a
+        request still has to be carried out, keep the transport and return False.
         """
         if self.has_queued or self._has_work():
             return False
@@ -309,7 +312,11 @@ class ApiProtocol(RequestHandler):
         return not self.is_waiting
 
     def _is_answering(self) -> bool:
-        """True if the client is not reading, or only one GET or HEAD is left."""
+        """True if a lost connection may drop its remaining work.
+
+        That is so in two cases: the client has stopped reading its responses, or the
+        last remaining request is a GET or HEAD.
+        """
         is_read = self.request is not None and self.request.method in READS
         return self.writing_paused or (is_read and not self.has_queued)
 

@@ -25,7 +25,11 @@ class DiscardingTransport(asyncio.Transport):
     def __init__(
         self, lost: asyncio.Transport, protocol: asyncio.Protocol, peername: object
     ) -> None:
-        """Pass a ``peername`` saved earlier: a lost transport may not know it."""
+        """Create a replacement for the transport ``lost``.
+
+        ``peername`` is the client's address. It must have been saved earlier, because a
+        lost transport may no longer know it.
+        """
         known = {name: lost.get_extra_info(name) for name in _EXTRA_INFO}
         if (wire := lost.get_extra_info("socket")) is not None:
             # aiohttp sets socket options, which fails on a closed socket. So use a
@@ -82,7 +86,12 @@ class HalfClosingTls(ssl.SSLObject):
     pending: Any = property(attrgetter("_sslobj.pending"))
 
     def read(self, len: int = 1024, buffer: Any = None) -> bytes:
-        """Like ``SSLObject.read``, but report the end of the input as "no data yet"."""
+        """Like ``SSLObject.read``, but hide the end of the client's input.
+
+        When the input ends, call ``on_close_notify`` if it is set, and raise
+        SSLWantReadError. The event loop takes that error to mean "no data yet", and
+        keeps the connection open.
+        """
         # The event loop asks for 256 KiB, which malloc would map and unmap for each
         # request. So read at most one TLS record.
         data: bytes = (
@@ -99,11 +108,15 @@ class HalfClosingTls(ssl.SSLObject):
 def allow_half_close(
     tcp: asyncio.Transport, tls: asyncio.BaseTransport, end_input: Callable[[], None]
 ) -> None:
-    """Keep ``tls`` open after ``close_notify``, and call ``end_input`` instead.
+    """Keep the TLS transport ``tls`` open when the client stops sending.
 
-    ``end_input`` is a method of the connection, and is held weakly. A strong reference
-    would form a cycle, which keeps the TLS buffers until a full garbage collection, or
-    for ever after ``gc.freeze``.
+    A TLS client announces the end of its input with a ``close_notify`` alert. The event
+    loop would then close the connection. After this call, the alert calls ``end_input``
+    instead.
+
+    ``end_input`` is a method of the connection, and we keep only a weak reference to
+    it. A strong reference would form a cycle. That cycle would keep the TLS buffers in
+    memory until a full garbage collection, or for ever after ``gc.freeze``.
     """
     weak_end_input = WeakMethod(end_input)
 

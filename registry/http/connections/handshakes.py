@@ -27,18 +27,20 @@ _OPERATOR = OPERATOR_ALPN.encode()
 # the queue down, but not stop it.
 MAX_UNFINISHED = 32
 
-# A client's address, and the record header of its ClientHello. A proxy's own health
-# probes come from the same address as the connections that it forwards, but the length
-# in the record header tells them apart.
+# Identifies a client before its handshake: its address, and the TLS record header of
+# its ClientHello. The address alone is not enough, because a proxy sends its own health
+# probes from the same address as the connections that it forwards. The record header
+# contains the length of the ClientHello, which differs between the two.
 Client = tuple[str, bytes]
 
 
 def is_probe(request: bytes) -> bool:
-    """True for a platform's health probe.
+    """True if this request is a health probe from a platform such as Kubernetes.
 
-    Our client library requests the same paths, but must not count: its thousands of
-    clients would displace the real probers. The library is recognized by its Accept
-    header, which all its releases send.
+    Our client library requests the same paths, but its requests must not count as
+    probes. We remember only MAX_PROBERS probers, and thousands of library clients would
+    push the real ones out. The library is recognized by its Accept header, which all
+    its releases send.
     """
     is_library = b"\r\nAccept: application/json\r\n" in request
     return request.startswith((b"GET /health", b"GET /ready")) and not is_library

@@ -10,8 +10,10 @@ because each reconnect costs a handshake. That also spreads out the reconnects o
 clients that connected at the same time.
 
 Envoy counts the end of an xDS stream as a failure, and operators have alerts for that.
-So an xDS stream is ended only if it was opened before the last missing member was back
-in use. The stream's client may then have had fewer replicas to choose from.
+So xDS streams are ended only after a member of the cluster has been away. Once all
+members are back and load balancers use them again, we end the streams that were opened
+before that moment. The clients of those streams may have had fewer replicas to choose
+from.
 """
 
 import asyncio
@@ -26,13 +28,16 @@ from registry.support.names.member_list import BUSY_HEADER
 from registry.telemetry.counters import Counters
 
 CHECK_EVERY_S = 1.0
-# Connections that are older than MAX_AGE_S are ended, but each call of ``check`` ends
-# at most AGED_SHARE of all connections. So if many clients connected at the same time,
-# most of them have reconnected after ten minutes.
+# A connection is ended once it is older than MAX_AGE_S (eight minutes). But each call
+# of ``check`` ends at most AGED_SHARE of all connections. So if many clients connected
+# at the same time, their reconnects are spread out, and most of them have reconnected
+# ten minutes after they first connected.
 MAX_AGE_S, AGED_SHARE = 480.0, 1 / 120
-# In each call of ``check``, a busy leader or read replica ends up to SHED_AT_ONCE
-# further connections that are older than BUSY_AGE_S. These limits keep the cost low if
-# the clients have no other replica to go to.
+# A leader or read replica that is busy also ends younger connections, so that their
+# clients move to other replicas. In each call of ``check``, it ends up to SHED_AT_ONCE
+# connections that are older than BUSY_AGE_S. The clients may have no other replica to
+# go to, and then just reconnect to this one. The two limits keep the cost of those
+# reconnects low.
 BUSY_AGE_S, SHED_AT_ONCE = 60.0, 25
 # A replica counts as busy while its event loop uses at least BUSY_CORES of a core, as a
 # moving average. The newest measurement has a small weight, so that startup or a short

@@ -43,8 +43,9 @@ FEW_CONNECTIONS = 8
 # To make room, we look at this many of a user's connections, and close the one that has
 # been idle the longest.
 COMPARED = 32
-# Many connections serve only one request. Only those that last this long get an idle
-# timer, and count towards their user's share.
+# A new connection gets its idle timer, and begins to count towards its user's share of
+# the limit, after this delay. Many connections serve just one request and close before
+# then, so they need neither.
 YOUNG_S = 0.05
 REFUSALS_LOGGED_EVERY_S = 10.0
 # During shutdown, how often to check whether clients still hold connections.
@@ -130,9 +131,10 @@ class Connection(asyncio.Protocol):
 
     @abstractmethod
     def stop(self) -> None:
-        """Close after the request in progress, unless aiohttp has the connection.
+        """Close the connection once the request in progress is answered.
 
-        aiohttp stops the connections that it handles.
+        If aiohttp is handling the connection, do nothing: aiohttp closes its own
+        connections when it stops.
         """
 
     @abstractmethod
@@ -150,10 +152,13 @@ class Connection(asyncio.Protocol):
     def is_stuck(self) -> bool:
         """True if the client has read nothing during the last few calls of this method.
 
-        It counts calls instead of seconds, so that a replica that was paused does not
-        disconnect its clients when it resumes. Acknowledged bytes also count as
-        progress. The number of unsent bytes alone may stay the same while the client
-        reads, because a long response refills the buffer as soon as there is room.
+        We count calls instead of seconds. Otherwise a replica whose process was paused
+        would disconnect its clients when it resumes.
+
+        A client has made progress if fewer bytes wait to be sent, or if it has
+        acknowledged more bytes. The first test alone is not enough: a long response
+        refills the buffer as soon as there is room, so the number of unsent bytes may
+        stay the same while the client reads.
         """
         if self.is_lost:
             return False
@@ -181,8 +186,10 @@ class RefusedConnection(asyncio.Protocol):
 class PendingConnection(asyncio.Protocol):
     """A connection whose TLS handshake is not finished, and may never be.
 
-    The event loop does not report a failed handshake. So ``Connections`` holds this
-    object only weakly, and no reference cycle may keep it alive.
+    The event loop does not tell us when a handshake fails, so we cannot remove this
+    object from the count ourselves. Instead, ``Connections`` keeps it in a weak set,
+    from which it vanishes when the loop drops it. For that to work, this object must
+    not be part of a reference cycle.
     """
 
     def __init__(
@@ -246,7 +253,11 @@ class Connections:
 
     @property
     def use(self) -> tuple[int, int]:
-        """(used, maximum) of whichever limit is fuller: open files or memory."""
+        """The number of connections in use, and the maximum number.
+
+        Two things limit the connections: open files and memory. The result describes
+        the limit that is closer to being reached.
+        """
         by_files = len(self._open) + len(self._pending), self._max_connections
         by_memory = len(self._open), self._fitting
         return max(by_files, by_memory, key=lambda use: use[0] / use[1])
@@ -260,19 +271,24 @@ class Connections:
     def admit(
         self, make: Callable[[], Connection]
     ) -> PendingConnection | RefusedConnection:
-        """Return the protocol of a new connection.
+        """Decide whether to accept a new connection, and return its protocol.
 
-        At the limit, the new connection replaces a connection of the user with the most
-        connections. If no user has many connections, a few new connections get one
-        response each, and the rest are closed at once. Connections that are still in
-        their handshake count towards the limit, because many connections can be
-        accepted before the first handshake ends.
+        At the limit, we make room by closing a connection of the user that has the
+        most. If no user has many connections, we close none. A few new connections are
+        then accepted beyond the limit (see MAX_SPARE), and closed after one response.
+        All further new connections are closed at once.
+
+        Connections that are still in their handshake count towards the limit, because
+        many connections can be accepted before the first handshake ends.
         """
         beyond = len(self._open) + len(self._pending) - self._max_connections
-        # A closed connection still counts for a few iterations of the event loop, so
-        # the count can exceed the limit. Pending handshakes have no user yet. So, to
-        # make room, we close a user's connection only if that user has more than half
-        # as many connections as there are pending handshakes.
+        # ``beyond`` can be above 0 even if we have made room for each new connection,
+        # because a closed connection is still counted for a few iterations of the event
+        # loop.
+        #
+        # Connections in their handshake also take room, but have no user yet. So we
+        # compare the user that has the most connections with them: that user loses a
+        # connection only if it has more than half as many as there are handshakes.
         is_spare = beyond >= MAX_SPARE or (
             beyond >= 0 and not self._close_one(len(self._pending) // 2)
         )
@@ -324,10 +340,10 @@ class Connections:
             yield
 
     def _close_one(self, light: int = 0) -> bool:
-        """Close one of the heaviest user's connections.
+        """Close one connection of the user that has the most, and return True.
 
-        Close nothing and return False if that user has no more than ``max(light,
-        FEW_CONNECTIONS)`` connections.
+        If that user has at most ``light`` connections, or at most FEW_CONNECTIONS,
+        close nothing and return False.
         """
         self._track_young()
         user = self.held.heaviest()
@@ -400,9 +416,10 @@ class Connections:
         return len(self._pending) + sum([c.is_kept for c in self._open])
 
     def begin_stop(self, *, stuck_s: float) -> None:
-        """Close idle and pending connections, and set a shorter ``stuck_s``.
+        """Begin the shutdown: close idle connections, and refuse pending ones.
 
-        ``stuck_s`` is the timeout for clients that read nothing.
+        From now on, a client that reads none of its responses is disconnected after
+        ``stuck_s``, which is shorter than the usual timeout.
         """
         self._is_stopping, self._stuck_s = True, stuck_s
         self.watch()
@@ -412,8 +429,9 @@ class Connections:
     async def all_closed(self) -> None:
         """Wait until no connection is open.
 
-        A TLS client closes its side only when it next uses the connection. So we wait
-        only briefly for clients that have received everything.
+        After we have closed our side of a TLS connection, the client closes its own
+        side only when it next uses the connection. So we wait for that only briefly,
+        and then abort the connections whose clients have received all their data.
         """
         while any(one.is_answering for one in self._open):
             await asyncio.sleep(LOOK_EVERY_S)

@@ -25,8 +25,9 @@ MAX_FOR_CHECKS = 4_096
 MAX_FOR_DNS = 256
 MAX_FOR_XDS = 4_096
 LEAST_CONNECTIONS = 64
-# The number of descriptors that a replica needs without any clients, while it writes a
-# snapshot. If the process's limit is barely above this, clients get fewer than
+# The number of descriptors that a replica needs for itself: with no client connected,
+# but while it writes a snapshot. If the limit on open files is very low, the replica
+# sets this many aside, and clients get at most half of the rest. That can be fewer than
 # LEAST_CONNECTIONS.
 OWN_DESCRIPTORS = 64
 

@@ -42,6 +42,11 @@ def is_plain_request(received: bytes) -> bool:
 
 
 def response_to(received: bytes) -> bytes:
-    """Return what to send before closing, or b"" if the headers are too long."""
+    """Return the 400 response that tells the client to use https, or b"".
+
+    The empty result means that the connection is closed without a response. That
+    happens if the request's headers are too long, or if the client may also know an
+    https address.
+    """
     headers, end, _ = received[:MAX_HEADERS_BYTES].partition(END_OF_HEADERS)
     return _USE_HTTPS if end and not _MAY_KNOW_HTTPS.search(headers + end) else b""

@@ -1,11 +1,13 @@
 """Which requests wait under overload, and for how long: one queue for each priority.
 
-Each priority's share of the event loop decides the order in which clients notice an
-overload: listings are refused first, then registrations. Discovery and heartbeats only
-become slower. The fast path answers within microseconds and has a queue of its own
-(`fast/fast_path.py`). But if a fast-path request has a priority other than ``FIRST``,
-as a registration does, it also passes through the queues here. The exceptions are small
-picks and small reports.
+Each priority gets its own share of the event loop (``SHARES``). As the load rises,
+requests that list many services are refused first, and registrations next. Discovery
+and heartbeats are not refused; they just become slower.
+
+The fast path answers within microseconds, and has a queue of its own
+(`fast/fast_path.py`). A fast-path request also waits in the queues here, unless it has
+the priority ``FIRST`` or is a small pick or report. For example, a registration passes
+through both queues.
 """
 
 from collections.abc import Awaitable, Mapping

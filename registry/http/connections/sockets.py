@@ -9,8 +9,9 @@ import sys
 import termios
 from contextlib import suppress
 
-# How long to keep reading after a refusal or the last response, so that the client can
-# still read that response.
+# How long we keep reading from a connection after a refusal or the last response,
+# before we close it. Closing a socket with unread bytes resets the connection, and the
+# client could then lose that response.
 LINGER_S = 2.0
 # The offset of ``tcpi_bytes_acked`` in Linux's ``tcp_info``.
 _BYTES_ACKED = slice(120, 128)

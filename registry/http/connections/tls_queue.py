@@ -51,7 +51,11 @@ class QueuedHandshake(asyncio.Protocol):
         within_s: float,
         all_have_tls: Callable[[], bool] = lambda: True,
     ) -> None:
-        """``all_have_tls`` returns True if all other replicas are known to use TLS."""
+        """Prepare a connection that waits up to ``within_s`` for its first bytes.
+
+        ``all_have_tls`` returns True if all other replicas are known to use TLS. Only
+        then may a plain HTTP request get an error response; see `plain_requests.py`.
+        """
         self._all_have_tls = all_have_tls
         self._held = held
         self.remote, self.idle_since_s = "", 0.0

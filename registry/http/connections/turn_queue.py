@@ -51,10 +51,13 @@ class Share(NamedTuple):
 
 
 class TurnQueue:
-    """The work that waits for a share of the event loop.
+    """A queue that starts work no faster than its ``Share`` allows.
 
-    Invariant: the next period (``Share.turns`` turns of the loop) is scheduled whenever
-    work is waiting or has started in the current period.
+    The share is counted per period, which is ``Share.turns`` iterations of the event
+    loop.
+
+    Invariant: if any work is waiting, or has started in the current period, then the
+    callback that begins the next period is scheduled.
     """
 
     def __init__(
@@ -105,15 +108,17 @@ class TurnQueue:
         self._schedule()
         return waiter
 
-    # ``renew`` and ``call`` are meant for very short pieces of work, for which
-    # scheduling a callback in each loop iteration would be a measurable overhead. Each
-    # of these pieces subtracts its own cost from ``room``.
+    # ``renew`` and ``call`` are an alternative to ``enter`` and ``wait``, for work that
+    # is very short. For such work, scheduling a callback in each loop iteration would
+    # be a measurable overhead. These two methods do not charge for the work, so the
+    # calling code must subtract the cost from ``room`` itself.
 
     def renew(self) -> bool:
         """Refill ``room`` and return True, unless a refill is already scheduled.
 
-        Call this when ``room`` is used up. The event loop may still be in the same
-        iteration, so up to twice the share can start in one iteration.
+        Call this when ``room`` is used up. The refill happens at once, possibly in the
+        same iteration of the event loop that used up ``room``. So one iteration can
+        start up to twice as much work as the share allows.
         """
         if self._turns_left:
             return False

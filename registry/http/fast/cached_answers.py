@@ -1,19 +1,24 @@
 """Caches the bytes of a read's response, until the data behind it changes.
 
-    target, token, varying headers --> a permitted read --> its source's bytes
+There are two caches. The first holds the read requests that were already authorized, by
+their target (path and query), their token and the other headers that affect the
+response. Each of these requests points to a response in the second cache:
 
-Many reads share the bytes of one ``Source``. The bytes are rendered once for each
-version of the source, and kept in parts. The date and the headers about the last
-contact with the leader change with time, so they are added when a response is sent.
-"Top" is the status line and the first headers:
+    target, token, varying headers --> an authorized read --> the response's bytes
+
+A handler makes its response cacheable by attaching a ``Source``, which can render the
+response again, and has a version that changes with the data. Many reads can share one
+source. Its response is rendered once for each version, and stored in parts. The date
+and the headers about the last contact with the leader change with time, so they are
+inserted when the response is sent. "Top" is the status line and the first headers:
 
     top | leader contact headers | other headers | date | body
 
 A "period" is a span of at most one second in which the date and the leader contact
-headers stay the same. The first responses of a period are also kept fully joined until
-the period ends, which saves work for a service that is read all the time. A replica
-whose responses need a staleness warning (invariant I10) has no period, and serves
-nothing from this cache.
+headers stay the same. The first responses of a period are also kept as one joined byte
+string until the period ends, which saves work for a service that is read all the time.
+A replica whose responses need a staleness warning (invariant I10) has no period, and
+serves nothing from this cache.
 """
 
 from collections.abc import Callable, Hashable
@@ -38,41 +43,54 @@ from registry.http.fast.routes import FastRoute
 from registry.http.request import Asked, Head, Sent, seen_in
 from registry.limits.budgets.cache import Cache
 
-# How often to test whether the current period (see the module's docstring) has ended.
-# The test also runs when the period is expected to end. It needs the view of the
-# cluster, which is costly to build. The latency metrics sample only the responses
-# during which this test runs.
+# How often ``_check`` runs. It tests whether the date or the leader contact headers
+# have changed, which ends the current period (see the module's docstring). It also runs
+# at the moment when they are expected to change. It does not run for each response,
+# because it needs the view of the cluster, which is costly to build.
+#
+# Latencies are sampled at the same rate: a cached response is timed only if ``_check``
+# ran for it.
 CHECK_EVERY_S = 0.05
-# The time that it takes to send one cached response. The fast path's budget is counted
-# in this unit, so rendering time is divided by this value and charged to that budget.
+# The time that it takes to send one cached response. The fast path counts its budget in
+# cached responses. So to charge the budget for rendering a response, we divide the
+# rendering time by this value.
 ANSWER_S = 0.000_02
-# One response header gives the time since the last contact with the leader, in steps of
-# this size. Once that time reaches a threshold, responses need a staleness warning. The
-# threshold is a multiple of this step.
+# Responses have a header with the time since this replica last heard from the leader.
+# That time is rounded down to a multiple of this step. If the leader is silent for too
+# long, responses also need a staleness warning. The limit for that silence is a
+# multiple of this step, too.
 CONTACT_STEP_MS = 200
-# The size limits of the caches of requests and of responses. The oldest entries are
-# evicted first. The next request for an evicted entry runs its handler again. A
-# response shares its body with the protocol's own cache, but the body is also counted
-# here, because the response may outlive that cache's entry.
+# The size limits of the two caches: the cache of read requests, and the cache of
+# responses. A full cache evicts its oldest entries, and the next request for an evicted
+# entry runs its handler again.
+#
+# A response's body counts in full, although the protocol that rendered it keeps the
+# same bytes in a cache of its own. The reason is that our entry may outlive the
+# protocol's entry.
 MAX_READS_BYTES = 64 * 1024 * 1024
 MAX_ANSWERS_BYTES = 256 * 1024 * 1024
-# The cache sizes above apply to a catalog of this size. A smaller catalog gets a
-# proportional share, so that arbitrary filters cannot fill the memory of a small
-# replica.
+# The caches get the full sizes above if the catalog has this many services or
+# instances. With a smaller catalog, the caches shrink in proportion, down to the two
+# shares below. Otherwise clients that send many different filters could fill the memory
+# of a small replica with cached responses.
 FULL_SERVICES, FULL_INSTANCES = 10_000, 50_000
 LEAST_READS_SHARE, LEAST_ANSWERS_SHARE = 1 / 2, 1 / 4
-# The approximate overhead of a cache entry, in addition to its strings.
+# The approximate memory that one cached read request, and one cached response, take in
+# addition to their strings.
 READ_BYTES, ANSWER_BYTES = 800, 2_500
-# The estimated memory of a ``Source`` per byte of the request target. A target can be
-# long: it may name a thousand tags.
+# A ``Source`` is estimated to take this many bytes of memory for each byte of the
+# request's target (its path and query). This matters because a target can be long: it
+# may name a thousand tags.
 TARGET_COST = 10
-# The memory limit for the responses that are kept fully joined during one period (see
-# the module's docstring). Each of these responses counts as its size plus WHOLE_BYTES.
-# That surcharge keeps their number low, so that freeing them at the end of a period
-# causes no latency spike.
+# Some responses are also kept as one ready-to-send byte string until the current period
+# ends (see the module's docstring). MAX_WHOLE_BYTES limits their total size. Each of
+# them counts as WHOLE_BYTES larger than it is, which also limits their number. They are
+# all freed when the period ends, and freeing very many would cause a latency spike.
 MAX_WHOLE_BYTES, WHOLE_BYTES = 16 * 1024 * 1024, 16 * 1024
-# Added to the cache key of a read with a barrier, so that only ``answer_after`` finds
-# that read.
+# A consistent read must first wait until this replica has caught up. That wait is
+# called its barrier. This suffix is added to the cache key of such a read. So an
+# ordinary call of ``answer`` cannot find the read, and only ``answer_after``, which
+# runs after the wait, can.
 _AFTER_BARRIER = "\0"
 
 
@@ -80,8 +98,9 @@ class _Answer(msgspec.Struct, gc=False, eq=False):
     # None once the entry has been evicted.
     source: Source | None
     source_bytes: int
-    # The cached reads for which a caller's lookup was recorded since ``version`` last
-    # changed.
+    # The cached reads that have recorded a caller's lookup since ``version`` last
+    # changed. When the version changes again, these reads must forget their callers;
+    # see ``_begin``.
     noted: set[_Read]
     # The version of the rendered parts below; None if they are not valid.
     version: Hashable = None
@@ -89,7 +108,8 @@ class _Answer(msgspec.Struct, gc=False, eq=False):
     etag: str | None = None
     top: bytes = b""
     rest: bytes = b""
-    # Empty if the source has ``body_at``.
+    # The response's body. It stays empty if the body changes with the time, because
+    # ``Source.body_at`` then supplies the body.
     body: bytes = b""
     body_bytes: int = 0
     # The whole response as one byte string, if it is kept for the current period (see
@@ -114,7 +134,11 @@ class _Read(msgspec.Struct, gc=False, eq=False):
 
 
 class CachedAnswers:
-    """Invariant: every entry in ``_reads`` was authorized under ``_tokens``."""
+    """Answers repeated GET requests from a cache, without handler or guard.
+
+    Invariant: every entry in ``_reads`` was authorized while the set of tokens in
+    ``_tokens`` was in force.
+    """
 
     def __init__(
         self, context: ServerContext, encoder: Encoder, queue: TurnQueue
@@ -150,11 +174,12 @@ class CachedAnswers:
         is_timed: bool,
         asked: Asked | None = None,
     ) -> None:
-        """Cache a read. It must have been authorized under the current tokens.
+        """Cache a read request and its response, so that ``answer`` can repeat it.
 
+        The request must have been authorized with the current set of tokens.
         ``identity`` describes how the connection itself authenticates the client, such
-        as by a certificate. ``reply`` is the handler's response, which must have a
-        source.
+        as by a certificate. ``reply`` is the handler's response. It is cached only if
+        it has a ``Source``.
         """
         source, body = reply.source, reply.body
         if source is None or not isinstance(body, bytes):
@@ -171,8 +196,8 @@ class CachedAnswers:
             answer.source = source  # The former source may no longer be valid.
             if len(body) > answer.body_bytes:
                 self._resize(answer, source, len(body))
-        # Do not time a read with a barrier, since its latency would include the wait
-        # for the barrier.
+        # A read with a barrier first waits for this replica to catch up. Do not time
+        # such a read, since its latency would include that wait.
         if source.barrier is not None:
             identity, is_timed = identity + _AFTER_BARRIER, False
         key = (sent.target, sent.head.variant, identity)
@@ -188,7 +213,11 @@ class CachedAnswers:
         self._reads.put(key, read, sum(map(len, key)))
 
     def user(self, sent: Sent, identity: str, address: str) -> str:
-        """Like ``guard.user_of``, for a read that was just answered here."""
+        """Return the user of a read that was just answered from this cache.
+
+        As in ``guard.user_of``, the user is the name of the client's token, or else the
+        client's address.
+        """
         target, variant, reads = sent.target, sent.head.variant, self._reads
         read = reads.get((target, variant, identity)) or reads.get(
             (target, variant, identity + _AFTER_BARRIER)
@@ -196,7 +225,11 @@ class CachedAnswers:
         return (read and read.token_name) or sent.head.origin or address
 
     def barrier_of(self, sent: Sent, identity: str) -> Barrier | None:
-        """Return the barrier that a cached GET must pass first, if it has one."""
+        """Return the barrier of a cached GET, or None if it has none.
+
+        The barrier makes a consistent read wait until this replica has caught up. After
+        that wait, call ``answer_after``.
+        """
         key = (sent.target, sent.head.variant, identity + _AFTER_BARRIER)
         read = self._reads.get(key)
         is_valid = self._tokens is self._gate.tokens
@@ -205,7 +238,10 @@ class CachedAnswers:
     def answer_after(
         self, sent: Sent, identity: str, address: str, now_s: float
     ) -> bytes | None:
-        """Like ``answer``, for a read that has already waited for its ``Barrier``."""
+        """Return the cached response to a consistent read, as ``answer`` does.
+
+        The read must already have waited for the result of ``barrier_of``.
+        """
         return self.answer(sent, identity + _AFTER_BARRIER, address, now_s)
 
     def answer(
@@ -271,8 +307,9 @@ class CachedAnswers:
 
     def _note(self, read: _Read, caller: str, head: Head, address: str) -> None:
         lookups = self._context.lookups
-        # This is the first cache hit for ``read`` since ``read.noted`` was last
-        # cleared.
+        # ``read.noted`` holds the callers that were recorded recently, and is emptied
+        # every few seconds. If it is empty, this is the first cache hit for ``read``
+        # since then.
         if not read.noted:
             self._gate.used.add(read.entry_ids)
             lookups.remember(read.answer.noted, read)
@@ -344,8 +381,9 @@ class CachedAnswers:
         if headers != answer.headers:
             answer.headers, answer.etag = headers, dict(headers).get("ETag")
         if version != answer.version:
-            # The new version may show a service without instances. So each caller's
-            # next lookup must be recorded again.
+            # A caller's repeated lookups are normally not recorded again. But in the
+            # new version, the service may have no instances left, and a lookup that
+            # finds none must be noticed. So forget which callers were recorded.
             while answer.noted:
                 answer.noted.pop().noted.clear()
         answer.version, answer.whole = version, b""

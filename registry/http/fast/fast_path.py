@@ -52,11 +52,13 @@ from registry.support.private_apis.jobs import Job, Jobs
 # The fast path's budget per iteration of the event loop, about 10 ms. The unit is the
 # cost of one cached response. The costs below use the same unit.
 SHARE = Share(512, 1, inf)
-# The cost of a read that needs its handler, or of a chunk that goes to aiohttp.
+# The cost of a read that is not cached and so runs its handler. Passing a chunk of
+# received bytes on to aiohttp costs the same.
 HANDLER_COSTS = 8
 # The cost of handling a connection's EOF or loss, which cancels its pending work.
 END_COSTS = 4
-# The cost of a read that is answered from the cache after a barrier.
+# The cost of a consistent read that is answered from the cache, after it has waited for
+# this replica to catch up (its *barrier*).
 BARRIER_COSTS = 2
 # A write costs WRITE_COSTS, plus 1 for every BODY_BYTES of its body.
 WRITE_COSTS, BODY_BYTES = 2, 64
@@ -119,10 +121,11 @@ class FastPath:
             context.metrics.register_settling(partial(route.settle, context.metrics))
 
     def end_in_turn(self, end: Callable[[], None]) -> None:
-        """Call ``end``, one step of closing a connection, when the loop has time.
+        """Call ``end`` now, or later if the fast path has no time left in this turn.
 
-        Thousands of connections end at once when a proxy or a client machine stops, so
-        these steps count towards the fast path's budget.
+        ``end`` is one step of closing a connection. When a proxy or a client machine
+        stops, thousands of connections end at once. So these steps count towards the
+        limit on the work per iteration of the event loop (``SHARE``), as requests do.
         """
         if self.queue.room > 0 or self.queue.renew():
             self._end(end)
@@ -173,7 +176,11 @@ class FastPath:
     async def _serve_after(
         self, barrier: asyncio.Future[None], sent: Sent, connection: Answered
     ) -> None:
-        """Wait for the barrier. Then send a cached response, or run the handler."""
+        """Serve a consistent read whose response is in the cache.
+
+        First wait for ``barrier``, which is done when this replica has caught up. Then
+        send the cached response, or run the handler if that response cannot be used.
+        """
         began_s = perf_counter()
         try:
             await barrier
@@ -245,8 +252,8 @@ class FastPath:
                 head = self._encoder.head(status, answer.headers, len(body))
                 self._unsent.append((connection, sent, head + body))
             else:
-                # Encrypting a large body takes long, so wait until the budget allows
-                # it.
+                # Encrypting a large body takes a long time. So queue the response, to
+                # be sent when the fast path has time left in a turn of the event loop.
                 pieces = (body,) if isinstance(body, bytes) else body
                 head = self._encoder.head(status, answer.headers, sum(map(len, pieces)))
                 self.queue.call(partial(connection.answer, sent, head, pieces))

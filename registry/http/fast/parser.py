@@ -68,8 +68,10 @@ _TRACING = re.compile(
     r":[ -~]*+(?=\r\n|\Z)"
 ).sub
 _END_OF_HEAD = b"\r\n\r\n"
-# The headers that ``Borders`` may hide from aiohttp or httptools. It hides a header by
-# replacing the last letter of the header's name.
+# The headers that ``Borders`` may have to hide from a parser. aiohttp must not see a
+# second copy of a header in _FIRST_WINS, which it would refuse. httptools must not see
+# Upgrade, at which it would stop parsing. To hide a header, ``Borders`` replaces the
+# last letter of its name with "_".
 _HIDDEN = (*_FIRST_WINS, "upgrade")
 _NAMES_TO_HIDE = re.compile(rb"\n((?i:%b))" % "|".join(_HIDDEN).encode()).finditer
 _LONGEST_NAME = max(map(len, _HIDDEN))
@@ -178,9 +180,10 @@ class Parser(Evictable):
             known_as=said or origin,
             members_tag=headers.get(MEMBERS_HEADER),
         )
-        # The calling code has already removed up to MAX_TRACING tracing headers. Cache
-        # the result only if no tracing header is left. Otherwise a later request could
-        # be accepted with more than MAX_TRACING tracing headers.
+        # ``parse`` has removed up to MAX_TRACING tracing headers from ``text``. If some
+        # are still left, do not cache the result. Otherwise a later request could have
+        # MAX_TRACING tracing headers removed, match this cache entry, and so be
+        # accepted with more than MAX_TRACING of them.
         if _TRACING("", text) == text:
             self._count(3 * len(text) + PAIR_BYTES * len(pairs))
             self._known[text] = head

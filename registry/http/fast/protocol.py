@@ -419,9 +419,10 @@ class FastProtocol(Connection):
     def _handle_loss(self, exc: Exception | None = None) -> None:
         """Clean up after a lost connection.
 
-        This method is called from the fast path's queue. The queued call keeps the
-        connection's TLS buffers alive until it runs. So the queue also paces the
-        freeing of these buffers, which is slow.
+        Freeing a connection's TLS buffers is slow, so it must be spread out when many
+        connections are lost at once. The fast path's queue does that as a side effect:
+        this method is called from the queue, and the queued call keeps the connection
+        and its buffers alive until it has run.
         """
         if self._aiohttp is not None:
             self._aiohttp.connection_lost(exc)

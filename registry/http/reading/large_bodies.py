@@ -18,7 +18,11 @@ MAX_HELD_BYTES = 32 * 1024 * 1024
 
 
 class LargeBodies:
-    """Admits large bodies. A body up to MAX_BODY_BYTES is not counted or refused."""
+    """Limits the total size of the large request bodies that are in memory.
+
+    A body is large if it exceeds MAX_BODY_BYTES. Smaller bodies are neither counted nor
+    refused.
+    """
 
     def __init__(self) -> None:
         # The sizes of the bodies, by the task of their request.

@@ -24,8 +24,9 @@ BODY = web.RequestKey("body", bytes)
 # protocol uses other field names for these values.
 SUBJECT = web.RequestKey("subject", dict[str, str])
 
-# This table is used only to recognize other spellings of the fields that it lists.
-# Reports of calls send the service's name as ``service``.
+# The fields that ``claimed`` looks for in a body. This table validates nothing: it only
+# lets ``claimed`` recognize these fields under other spellings. For example, a caller's
+# report sends the service's name as ``service``.
 _SUBJECT = KnownFields(
     (
         Field("name", STRING, aliases=("service",)),
@@ -72,14 +73,20 @@ def subject_of(request: Request) -> dict[str, str]:
     body = b"" if is_whole else request.get(BODY, b"")
     subject = {**claimed(body), **request.match_info, **known}
     if "lock" in request.match_info:
-        subject.pop("id", None)  # Never show a lock contender's id.
+        # In a request for a lock, ``id`` identifies the client that holds or wants the
+        # lock. It must never appear in the logs.
+        subject.pop("id", None)
         if service := elected_service(subject["lock"]):
             subject["name"] = service
     return subject
 
 
 def claimed(body: bytes) -> dict[str, str]:
-    """Return the name, id and host in a body, even if the body is not valid."""
+    """Return the service name, registration id and host that a body contains.
+
+    The body need not be a valid request. Missing fields are left out, and the result is
+    empty if the body is not a JSON object.
+    """
     if not body:
         return {}
     try:

@@ -25,9 +25,9 @@ class Holdings[T]:
         self._heaviest, self._most = "", 0
 
     def put(self, user: str, thing: T, amount: int = 1) -> None:
-        """Count a thing for a user.
+        """Record that ``user`` holds ``thing``, which takes ``amount`` of the limit.
 
-        This replaces the thing's former user and amount.
+        If the thing was already recorded, its former user and amount are replaced.
         """
         if thing in self._users:
             self.remove(thing)
@@ -74,7 +74,11 @@ class Holdings[T]:
         return found
 
     def refusal(self, user: str, limit: int) -> str:
-        """Return the reason to append to a refusal, or "" if the user may take more."""
+        """Return why ``user`` may take no more of ``limit``, or "" if it may.
+
+        The text is meant for the end of an error message. An example is "this client
+        holds the most of them".
+        """
         if self.used < limit:
             return ""
         most = self.held_by(self.heaviest())

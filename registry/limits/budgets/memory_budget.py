@@ -1,22 +1,29 @@
 """One memory budget for everything that a replica can rebuild, or do without.
 
+A replica's memory is divided like this:
+
     | the program, replicated state, connections | metrics | caches | free | reserve |
 
-"Metrics" are the traffic metrics of services (``Figures``). The first part of the
-diagram is fixed: it cannot be evicted, and its size is not known. So the budget
-measures the whole process, and has one rule: **caches and traffic metrics together may
-be as large as the free memory.** As a result, they settle at half of the memory that
-the fixed part leaves, and shrink as the fixed part grows. A badly estimated size only
-shifts this balance.
+The first part is fixed: nothing in it can be evicted. The budget controls the next two
+parts: the traffic metrics of services (``Figures``), and the caches.
+
+We do not know the size of the fixed part. So the budget measures the whole process to
+find out how much memory is free, and applies one rule: **caches and traffic metrics
+together may be as large as the free memory.** The more they grow, the less is free, so
+they stop growing at half of the memory that the fixed part leaves. If the fixed part
+grows, they shrink. If the size of a cache is estimated badly, that only shifts the
+point at which they stop.
+
+Memory is freed in this order:
 
 1. Caches are evicted first, beginning with the largest.
-2. Traffic metrics are evicted once the caches are down to their minimum share. The
-   metrics of ended services go first. The metrics of ended services are also evicted
-   whenever all traffic metrics together exceed ``ENDED_SHARE``. Otherwise many short
-   jobs would crowd the caches out.
-3. Entries that a request is using, and the traffic metrics of a running release, are
-   never evicted. But once nothing is free, a cache refuses new entries above
-   ``LARGE_BYTES``.
+2. Once the caches are down to their minimum share, traffic metrics are evicted,
+   beginning with those of ended services. The metrics of ended services are also
+   evicted whenever all traffic metrics together exceed ``ENDED_SHARE`` of the limit.
+   Otherwise the metrics of many short jobs would crowd the caches out.
+3. Entries that a request is using, and the traffic metrics of a running canary release,
+   are never evicted. But once nothing is free, a cache refuses new entries that are
+   larger than ``LARGE_BYTES``.
 """
 
 from abc import ABC, abstractmethod
@@ -33,10 +40,10 @@ USABLE_SHARE = 0.9
 # the alert does not flap.
 RELIEF_SHARE = 0.02
 ENDED_SHARE = 1 / 16
-# A process keeps much of the memory that it frees, and reuses it later. So more memory
-# is available than the size of the process suggests. Therefore caches and traffic
-# metrics each get LEAST_SHARE of the memory limit, even if less memory seems to be
-# free. While memory is low, they each get LAST_SHARE.
+# Caches and traffic metrics may each use at least LEAST_SHARE of the memory limit, even
+# if less memory seems to be free. A process keeps much of the memory that it frees, and
+# reuses it later, so more memory is available than the size of the process suggests.
+# While memory is low (``is_low``), this minimum drops to LAST_SHARE.
 LEAST_SHARE, LAST_SHARE = 1 / 32, 1 / 64
 # The entries to evict in one step, which takes under a millisecond.
 EVICTED_AT_ONCE = 20
@@ -116,9 +123,10 @@ class MemoryBudget:
         self._figures = figures
         self._worth_of = worth_of
         self._caches = caches
-        # For each ``Worth``, the size of the traffic metrics after the last eviction
-        # that could not free enough. The next eviction waits until the metrics have
-        # grown beyond that size.
+        # An attempt to evict traffic metrics may fail to free enough memory. For each
+        # ``Worth`` up to which we tried to evict, this is the size of the metrics after
+        # the last such failure. We do not try again until the metrics have grown beyond
+        # that size.
         self._stuck_bytes: dict[Worth, int] = {}
         # True if the process has begun to use its reserve.
         self.is_low = False
@@ -154,9 +162,10 @@ class MemoryBudget:
         yield from self._shrink_figures(0, Worth.FAILING)
 
     def shrink_caches(self, to_bytes: float = 0) -> Iterator[None]:
-        """Evict, in steps, the amount by which the caches now exceed ``to_bytes``.
+        """Evict cache entries in steps, to shrink the caches to ``to_bytes``.
 
-        Entries that are added meanwhile may stay.
+        The amount to evict is calculated once, at the start. So if entries are added
+        between the steps, the caches may end up larger than ``to_bytes``.
         """
         caches = list(self._caches)
         excess_bytes = self.caches_bytes - to_bytes

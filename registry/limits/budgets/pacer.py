@@ -1,23 +1,25 @@
 """Spreads long work over turns (iterations) of the event loop, which Raft shares.
 
-A replica has one pacer, and all long work shares its budget of `TURN_S` in each turn.
-Each kind of work has its own queue, called a lane. A job checks the budget between its
-steps, and waits in its lane once the budget is used up:
+A replica has one pacer. In each turn, all long jobs together may run for `TURN_S`; that
+time is the *budget*. A job checks the budget between its steps. If the budget is used
+up, the job waits for a later turn. Each kind of work waits in a queue of its own,
+called a *lane*. One turn looks like this:
 
     turn:  other callbacks | budget begins | waiting jobs | others, while time is left
 
 1. Waiting jobs go first in each turn, so new jobs cannot starve them.
-2. The lane that was served longest ago goes first. With n busy lanes, each is served at
-   least every n turns, however many jobs wait in the others. Thus even a large number
-   of readers cannot hold up the leader's background work.
+2. The lane that was served longest ago goes first. So if n lanes have waiting jobs,
+   each lane is served at least once in n turns, however many jobs wait in the others.
+   Even a large number of readers therefore cannot hold up the leader's background work.
 3. Within a lane, the jobs are served round-robin.
-4. A short job never waits: a job's first `GRACE_S` need no budget. A lane with waiting
-   jobs gives no such grace, so the grace times of many long jobs cannot add up.
+4. A new job may run for `GRACE_S` even if the budget is used up, so a short job does
+   not have to wait. It gets no such grace time if other jobs already wait in its lane.
+   Otherwise the grace times of many long jobs could add up.
 
-A turn can exceed the budget by one step of a job, plus the grace times of the jobs that
-begin in that turn. The budget is measured in elapsed time, so other callbacks can also
-use it up. When the last waiting job ends, a second budget may begin within the same
-turn.
+The budget is not exact. A turn can exceed it by one step of a job, plus the grace times
+of the jobs that begin in that turn. It is measured in elapsed time, so other callbacks
+can also use it up. And when the last waiting job ends, a second budget may begin within
+the same turn.
 """
 
 import asyncio
@@ -42,7 +44,11 @@ class Pacer:
     """
 
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
-        """``now_s`` must advance while a job runs; the loop's clock might not."""
+        """Create a pacer that measures time with the clock ``now_s``.
+
+        That clock must advance while a job runs. The event loop's own clock might not
+        do that.
+        """
         self.now_s = now_s
         # When the budget of this loop iteration ends; 0 before the budget has begun.
         self.until_s = 0.0
@@ -71,8 +77,9 @@ class Pacer:
         if not queues:
             self.until_s = 0.0
             return
-        # The loop runs callbacks in this order, so the woken jobs run between
-        # ``_begin_turn`` and ``_end_turn``.
+        # The loop runs callbacks in the order in which they were scheduled. So in the
+        # next turn it runs ``_begin_turn``, then the jobs that we wake here, and then
+        # ``_end_turn``.
         loop = asyncio.get_running_loop()
         loop.call_soon(self._begin_turn)
         for waiting in queues:
@@ -82,7 +89,11 @@ class Pacer:
 
 
 class Lane:
-    """The queue for one kind of job. Its methods wait only if the budget is spent."""
+    """The queue in which the long jobs of one kind wait for their turn.
+
+    Its methods make a job wait only if the pacer's time for the current iteration of
+    the event loop is used up.
+    """
 
     def __init__(self, pacer: Pacer, name: str) -> None:
         self._pacer = pacer
@@ -126,10 +137,11 @@ class Lane:
         return self.paced(iter(lambda: list(islice(left, size)), []))
 
     def grace(self) -> Callable[[], bool]:
-        """Return a function that is True for the next ``GRACE_S``.
+        """Return a function that returns True until ``GRACE_S`` has passed.
 
-        A job that cannot await calls this function instead of ``has_time`` in its first
-        steps.
+        ``paced`` gives a new job this grace time by itself. A job that starts in
+        synchronous code cannot use ``paced``. During its first steps, such a job calls
+        the returned function, instead of ``has_time``, to decide whether to continue.
         """
         now_s = self._pacer.now_s
         until_s = now_s() + GRACE_S

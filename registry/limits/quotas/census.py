@@ -1,11 +1,15 @@
 """Finds out, from a sample of names, which services or prefixes fill a limit. No I/O.
 
-A leak either adds many things under one name, or generates names such as ``job-17``. So
-the names are grouped into *families*. A family is either a single name, or a group of
-names with a common prefix, none of which has enough weight to stand out alone. Names
-are also kept apart by the shape of the part after the prefix: whether it has a digit,
-and whether it is a folder. So the family of a leak like ``config/3f2a`` includes
-neither ``config/billing`` nor ``config/ec2/key``.
+A leak is a client that keeps adding entries. It either adds them all under one name, or
+generates names such as ``job-17``. To find both kinds, we sort the names into
+*families*. Each name has a *weight*, which says how much of the limit it takes. A
+family is either a single name, or a group of names with a common prefix. A name that is
+heavy enough to stand out gets a family of its own.
+
+The names in a group must also look alike after the prefix. Their next parts must have
+the same *shape*: all or none of them contain a digit, and all or none of them end with
+"/". So the family of a leak like ``config/3f2a`` includes neither ``config/billing``
+(no digit) nor ``config/ec2/key`` (``ec2/`` ends with "/").
 """
 
 import re
@@ -15,9 +19,10 @@ from dataclasses import dataclass
 
 from registry.state.keys.store import common_prefix
 
-# The names under a prefix are grouped by the part that follows the prefix. All these
-# names form one family unless one of the groups has at least this fraction of the
-# groups' total weight.
+# Decides when names are split off from a family. The names under a prefix are grouped
+# by their next part: under ``app/``, for example, by ``app/a/`` and ``app/b/``. A group
+# stands out, and is split off, if it has at least this fraction of the weight of the
+# groups that are left. The groups that do not stand out form one family.
 STANDS_OUT = 0.1
 # A name is split into at most this many parts; the last part holds the rest.
 MAX_PARTS = 12
@@ -27,13 +32,17 @@ _HAS_DIGIT = re.compile(r"\d").search
 
 # A name split into its parts, and the weight of that name.
 _Named = tuple[list[str], float]
-# Whether a part has a digit, and whether it is a folder.
+# The shape of one part of a name: whether the part contains a digit, and whether it
+# ends with "/", like a folder.
 _Shape = tuple[bool, bool]
 
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """``pattern`` is a name, or a prefix that ends with ``*``."""
+    """One name or a group of similar names, and their total weight.
+
+    ``pattern`` is either the name, or the group's common prefix followed by ``*``.
+    """
 
     pattern: str
     weight: float
@@ -47,10 +56,12 @@ class Census:
         for name, weight in names:
             weights[name] += weight
         self._single: dict[str, Family] = {}
-        # The families that have several names. They are indexed by their prefix, and by
-        # the shape of the part that follows the prefix.
+        # The families that have several names. The key is the names' common prefix, and
+        # the ``_Shape`` of the part that follows it. For example, `job-1` and `job-2`
+        # have the prefix `job-`, followed by a part with a digit.
         self._groups: dict[tuple[str, _Shape], Family] = {}
-        # The prefixes that have enough weight to stand out, and so belong to no group.
+        # The prefixes that were split off because they stand out; see STANDS_OUT. A
+        # name with such a prefix does not belong to the group of a shorter prefix.
         self._apart: set[str] = set()
         self._split(
             "", 0, [(parts_of(name), weight) for name, weight in weights.items()]
@@ -86,8 +97,9 @@ class Census:
         for shape, children in by_shape.items():
             weights = {p: sum([w for _, w in child]) for p, child in children.items()}
             rest = sum(weights.values())
-            # At the top level, do not group words without a digit: they are the names
-            # of ordinary services.
+            # Do not group names by their first part unless that part has a digit. First
+            # parts without a digit, such as `shop` and `billing`, are the names of
+            # ordinary services.
             may_group = prefix or shape[0]
             for part in sorted(weights, key=weights.__getitem__, reverse=True):
                 if may_group and weights[part] < STANDS_OUT * rest:

@@ -1,10 +1,16 @@
 """Tracks what each user has taken from a limit's reserve at this replica. No I/O.
 
-A charge is an amount that a user has added beyond the limit. Much of that is soon freed
-again, as in a rollout, and often we do not know which user freed it. So all charges are
-scaled down to match how far the usage currently exceeds the limit. Recent charges
-(those since the last ``settle``) are forgiven first. That way, a user whose new
-instances only replace old ones is not charged for an earlier leak.
+Once a limit is reached, some users may still add entries, using a reserve above the
+limit. What a user adds in this way is recorded as a *charge*.
+
+Many of these entries are soon removed again, as in a rollout, and often we do not know
+whose they were. So when the usage falls, we reduce the charges of all users in
+proportion, until their total is no more than the amount by which the usage exceeds the
+limit.
+
+A charge is *recent* until the next call of ``settle``, and *settled* after that. Recent
+charges are reduced first. That way, a user whose new instances only replace old ones is
+not charged for an earlier leak.
 """
 
 from collections import Counter
@@ -28,7 +34,11 @@ class Charges:
 
     @property
     def given(self) -> float:
-        """An upper bound on what users still hold of the reserve granted here."""
+        """The total of all charges.
+
+        Of the reserve that this replica has granted, users still hold at most this
+        amount. Some of it may have been freed since.
+        """
         return self._settled_sum + self._recent_sum
 
     def add(self, user: str, amount: int) -> None:
@@ -50,12 +60,19 @@ class Charges:
             self._settled_excess -= settled
 
     def of(self, user: str, excess: int) -> float:
-        """Return the part of a user's charges that still counts."""
+        """Return how much of the reserve a user is considered to hold now.
+
+        This is the user's charges, reduced if the usage has fallen since they were
+        made.
+        """
         settled, recent = self._still_taken(excess)
         return settled * self._settled.get(user, 0.0) + recent * self._recent[user]
 
     def settle(self, excess: int) -> None:
-        """Drop the charges that no longer count, and mark the others as settled."""
+        """Reduce all charges to match the current usage, and make that permanent.
+
+        Afterwards, all remaining charges are settled, and none is recent.
+        """
         users = {*self._settled, *self._recent}
         charges = [(self.of(user, excess), user) for user in users]
         settled, recent = self._still_taken(excess)
@@ -64,7 +81,11 @@ class Charges:
         self._recent, self._recent_sum, self._settled_excess = Counter(), 0, excess
 
     def _still_taken(self, excess: int) -> tuple[float, float]:
-        """Return the fractions of the settled and recent charges that still count."""
+        """Return the factors by which to reduce the charges for the current usage.
+
+        The first factor is for the settled charges, and the second for the recent ones.
+        1 means that the charges count in full, and 0 that they are forgiven.
+        """
         taken = max(0, min(excess, self._settled_sum + excess - self._settled_excess))
         recent = max(0, taken - self._settled_sum) / max(1, self._recent_sum)
         return min(1, taken / max(1, self._settled_sum)), min(1, recent)

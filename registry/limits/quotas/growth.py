@@ -1,15 +1,17 @@
 """Finds the families of names (`census.py`) whose recent growth has filled a limit.
 
-A family is not a leak just because it is large, or because a rollout has replaced all
-its entries. So a family's growth is its net gain since a *mark*, but at most the total
-weight of the entries that were written to it since that mark.
+To measure growth, we compare the current entries with an earlier sample of them, called
+a *mark*. The usage of a limit is divided into *levels* of 5 % each. Whenever the usage
+rises into one of the upper levels, the replica takes a mark for that level. It compares
+the current entries with the mark from two levels lower. If it has no mark for that
+level, as after a restart, it uses its lowest mark.
 
-A mark is a sample of the entries that count towards the limit. The usage is divided
-into levels of 5 % of the limit. A replica takes a mark whenever the usage rises into
-one of the upper levels. It compares the current entries with the mark from two levels
-lower. If it has no mark for that level, as after a restart, it uses its lowest mark.
-The entries' ages alone would not do: after a rollout, the entries of a healthy service
-are newer than those of the leak.
+A family is not a leak just because it is large, or because a rollout has replaced all
+its entries. So a family's growth is the smaller of two amounts: its net gain since the
+mark, and the total weight of the entries that were written to it since the mark.
+
+We cannot simply blame the newest entries: after a rollout, the entries of a healthy
+service are newer than those of the leak.
 """
 
 import math
@@ -22,24 +24,27 @@ from registry.limits.quotas.census import Census, parts_of
 from registry.limits.quotas.shared_limits import SAMPLE_SIZE, Measure, Sample, Thing
 from registry.ports import Clock
 
-# The usage is divided into TOP_LEVEL levels, each 5 % of the limit. Usage beyond the
-# limit still counts as the top level. So light users that fill the reserve above the
-# limit cannot hide a leak's growth. Growth is measured over the last LEVELS_BACK
-# levels.
+# The usage of a limit is divided into TOP_LEVEL levels of 5 % each. Growth is measured
+# from the time when the usage was LEVELS_BACK levels lower.
+#
+# There are no levels above the limit. Otherwise ordinary users that fill the reserve
+# above the limit would raise the level, and their growth would hide the earlier growth
+# of the leak.
 TOP_LEVEL = 20
 LEVELS_BACK = 2
-# A mark is a sample of the usage. No marks are taken below this level. Lower marks
-# would matter only for a leak that passes several levels between two measurements of
-# the usage.
+# The lowest level at which a mark (a sample of the entries) is taken. Level 10 is half
+# of the limit. Marks at lower levels would be useful only for a leak so fast that it
+# passes several levels between two measurements of the usage.
 LOWEST_MARKED = 10
-# While the usage stays at one level, the mark of that level is renewed at this
-# interval. If the usage dips for less than this interval, as in a rollout that stops
-# all instances first, no mark changes.
+# While the usage stays at one level, that level's mark is replaced with a new sample at
+# this interval. If the usage falls to a lower level, the marks stay as they are for
+# this long. So a short dip, as in a rollout that first stops all instances, changes no
+# mark.
 STEADY_S = 600.0
-# When names are grouped into families, new names get NEW_FACTOR times the weight of old
-# names, so that a small leak stands out. At least the newest LEAST_NAMES names get this
-# factor. If fewer names got the factor, each of those names would stand out as a family
-# of its own.
+# A small, new leak should get a family of its own, even next to many old names. So when
+# names are grouped into families, the weight of each new name is multiplied by
+# NEW_FACTOR. At least the LEAST_NAMES newest names count as new. If only a few did,
+# each of them would be heavy enough to become a separate family.
 NEW_FACTOR, LEAST_NAMES = 5, 20
 
 
@@ -57,9 +62,12 @@ NOTHING = Grown(Thing("", ""))
 class Families:
     """The growth of each family of names between two samples.
 
-    Each family's share is its gain divided by the total growth. If that total is below
-    ``least_growth``, it is raised to ``least_growth``, so that a small gain does not
-    look like a leak. ``seen_share`` is the real total divided by the raised total.
+    A family's share of the growth is its own gain divided by the total growth. If the
+    total growth is less than ``least_growth``, we divide by ``least_growth`` instead,
+    so that a small gain does not look like a leak.
+
+    ``seen_share`` is the real total growth divided by the number that we divided by. So
+    it is 1 unless ``least_growth`` was used.
     """
 
     def __init__(self, before: Sample, now: Sample, least_growth: float) -> None:
@@ -81,8 +89,9 @@ class Families:
         for family, weight in has.items():
             gained = min(written[family], weight - had[family])
             if (root := roots.get(family)) and family.name.startswith(root.name):
-                # Cap the family's gain at the net gain of all names that have the same
-                # first part, because `shop-green` may have replaced `shop-blue`.
+                # A new family may just have replaced a related one, as when
+                # `shop-green` replaces `shop-blue`. So count no more than the net gain
+                # of all names with the same first part (`shop-`).
                 gained = min(gained, root_has[root] - root_had[root])
             # If a family only replaces its entries, two samples of it still differ by
             # sampling noise. Ignore a gain of that size.

@@ -1,14 +1,17 @@
 """Estimates the memory of the replicated state, and how much of it a replica can hold.
 
+The *quota* is the part of a replica's memory that the replicated state may fill:
+
     | program, log, connections, caches | quota: state, then the past | reserve |
 
-The quota cannot be based on the size of the process, because that size hardly shrinks
-after a leak is removed. The constants were measured on a leader, and rounded up; see
-"Method" in docs/operations/sizing.md.
+We estimate the size of the state from its entries, instead of measuring the process,
+because the process hardly shrinks after a leak is removed. The constants below were
+measured on a leader, and rounded up; see "Method" in docs/operations/sizing.md.
 
-"The past" means historical records, such as tombstones and histories. They do not count
-towards the quota, as no client can remove them. They may use most of the quota that the
-state leaves free, and ``leases.trimming`` deletes the records beyond that.
+"The past" means historical records, such as tombstones and histories. No client can
+remove them, so they do not count towards the quota. Instead, they may use most of the
+room that the state leaves free within the quota. If they need more than that,
+``leases.trimming`` deletes some of them.
 """
 
 from registry.state.catalog import past
@@ -28,7 +31,9 @@ PAST_BYTES = {
     Past.ENDED: 750,
     Past.HISTORY: 400,
     Past.CLAIMS: 450,
-    Past.VACATED: 650,  # It stands in three tables. Other records pay for its name.
+    # The record of a vacated address is stored in three tables. The estimate leaves out
+    # the service's name, which is shared with other records and counted there.
+    Past.VACATED: 650,
     Past.OUTAGES: 450,
     Past.SETBACKS: 400,
     Past.CALLERS: 700,

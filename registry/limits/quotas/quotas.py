@@ -33,17 +33,19 @@ from registry.state.locks.machine import LocksMachine
 from registry.wire.limits import LEAK_SHARE, LimitUse
 
 CENSUS_EACH_S = 5.0
-# A write's weight is compared with the weight of the heaviest write, or with this value
-# if that is higher. This minimum matters if no family of names stands out. Without it,
-# the first user of the reserve would then be the heaviest, and be refused.
+# To decide whether to refuse a write, we compare its weight (see the module's
+# docstring) with the highest weight of any write. That highest weight is taken to be at
+# least this value. Otherwise, if no family of names has grown much, the first user that
+# takes from the reserve would have the highest weight, and would be refused.
 LEAST_HEAVIEST_SHARE = 0.25
 _MAX_SHOWN_CHARS = 100
 _ORDER = (
     ". What has grown the most is refused first, and then the clients that have taken"
     " the most from the reserve"
 )
-# While the usage is below this share of a limit, the commands in flight cannot fill the
-# rest of it. So frequent writes can skip the quota check.
+# A limit counts as nearly reached once this share of it is used; see ``is_tight``.
+# Below that, even all commands that are proposed but not yet applied cannot fill the
+# rest of the limit. So frequent writes can skip the quota check.
 TIGHT_SHARE = 0.7
 # The estimated memory that a command adds to the state is RECORD_BYTES, plus
 # PER_LOGGED_BYTE for each byte that the command takes in the log.
@@ -51,10 +53,11 @@ RECORD_BYTES, PER_LOGGED_BYTE = 1_000, 4
 # Until this share of the reserve is used, any user may replace an entry, or re-create
 # an entry that existed before.
 RETURNS_SHARE = 0.75
-# The state can be far beyond the limit through no fault of this replica, if the state
-# is older than the limit or the limit was lowered. Even then, this replica may grant
-# its own part of the reserve. To calculate that part, assume that the reserve is
-# divided among this many replicas.
+# The usage can be far above the limit although this replica has granted nothing: the
+# state may be older than the limit, or the limit may have been lowered. Even then, this
+# replica may still grant its own part of the reserve. So we assume that this many
+# replicas share the reserve, and that the used part of the reserve is at most this many
+# times what this replica has granted.
 SHARING_REPLICAS = 3
 _FREQUENT_WRITE_LIMITS = (
     Limit.MEMORY, Limit.REGISTRATIONS, Limit.SERVICES, Limit.REGISTRATION_BYTES,
@@ -93,7 +96,10 @@ class _Quota:
         return True
 
     def families(self) -> Families:
-        """Return the families' growth, from a census at most a few seconds old."""
+        """Return how much each family of similar names has grown.
+
+        The result is cached, and calculated again once it is CENSUS_EACH_S old.
+        """
         if (now_s := self._clock.now_s()) >= self._counted_s + CENSUS_EACH_S:
             self._counted_s, self._families = now_s, self.marks.families()
             self._heaviest = max(self._families.top.of_growth, LEAST_HEAVIEST_SHARE)
@@ -107,9 +113,11 @@ class _Quota:
         families = self.families()
         top = families.top
         if self._is_refusing and families.seen_share > 0:
-            # After a restart, this replica refuses a leak's writes before it has seen
-            # much growth. So compute the family's share from only the growth that this
-            # replica has seen.
+            # If this replica has seen little growth, ``Families`` scales all shares
+            # down, so that a small gain does not look like a leak. But after a restart,
+            # the replica refuses a leak's writes before it has seen much growth. So
+            # undo the scaling, and use the family's share of the growth that this
+            # replica has really seen.
             top = top._replace(of_growth=top.of_growth / families.seen_share)
         return top if top.of_growth >= LEAK_SHARE else families.largest
 
@@ -143,9 +151,10 @@ class Quotas:
         self._sources.append(source)
 
     def follow_growth(self) -> None:
-        """Sample each limit whose sample is due. Call this every few seconds.
+        """For each limit, take a new sample of its entries if one is due.
 
-        The samples later show what has filled a limit.
+        Call this every few seconds. If a limit fills up later, a comparison with these
+        samples shows which entries have grown.
         """
         for quota in self._quotas.values():
             quota.marks.follow()
@@ -153,8 +162,8 @@ class Quotas:
     def uses(self) -> list[LimitUse]:
         """Return how full each limit is.
 
-        The result names what fills the limits, and not every client may see those
-        names.
+        For a limit that is nearly full, the result also names what fills it, such as a
+        service or a key prefix. Not every client is allowed to see those names.
         """
         found = []
         for limit, quota in self._quotas.items():
@@ -208,7 +217,11 @@ class Quotas:
             self._pending_bytes -= size_bytes
 
     def deleted_key(self, user: str, size_bytes: int) -> None:
-        """Refund a user for a deleted key, so that replacing keys costs nothing."""
+        """Reduce what a user owes to the reserve, because it has deleted a key.
+
+        That way, a user that deletes one key and writes another is not charged for
+        growth.
+        """
         self._quotas[Limit.KEYS].charges.release(user, 1)
         self._quotas[Limit.KEY_BYTES].charges.release(user, size_bytes)
         self._memory.charges.release(user, RECORD_BYTES + PER_LOGGED_BYTE * size_bytes)
@@ -221,9 +234,11 @@ class Quotas:
         return quota.admits(user, thing, amount, quota.measure.used())
 
     def advice(self, limit: Limit, thing: Thing) -> str:
-        """Return the advice to append to a refusal.
+        """Return the advice to append to the error for a refused write.
 
-        The advice names only the family that ``thing`` belongs to.
+        ``thing`` is what the client tried to write. The advice says how much of the
+        limit is taken by ``thing`` and names similar to it (its family). It mentions no
+        other names.
         """
         family, of_growth, of_use = self._quotas[limit].families().of(thing)
         if max(of_growth, of_use) < 0.01:

@@ -43,7 +43,11 @@ class Limit(StrEnum):
 
 
 class Thing(NamedTuple):
-    """Something that counts towards a limit. Only sessions have an ``owner``."""
+    """The kind and name under which an entry counts towards a limit.
+
+    For example, a registration of `shop` counts as ``Thing("services", "shop")``.
+    ``owner`` is set only for sessions.
+    """
 
     kind: FillerKind
     name: str
@@ -51,7 +55,11 @@ class Thing(NamedTuple):
 
 
 def service(name: str) -> Thing:
-    """Return the ``Thing`` for a service's registration, drain or expectation."""
+    """Return the ``Thing`` under which a service's entries are counted.
+
+    These entries are its registrations, its drains, and the number of instances that it
+    is expected to have.
+    """
     return Thing("services", name)
 
 
@@ -71,7 +79,11 @@ def session(terms: Terms) -> Thing:
 
 
 class Entry(NamedTuple):
-    """A sampled thing. ``written_at`` is a position in the log."""
+    """One item in a sample of the entries that fill a limit.
+
+    ``weight`` is how much of the limit the item stands for. ``written_at`` is the
+    position in the Raft log at which the entry was written.
+    """
 
     thing: Thing
     weight: float
@@ -96,9 +108,11 @@ def measures(
     locks: LocksMachine,
     quota_bytes: Callable[[], int],
 ) -> dict[Limit, Measure]:
-    """Return the measure of each limit.
+    """Return a ``Measure`` for each limit.
 
-    The functions look up their store on every call, as a snapshot replaces the stores.
+    The functions in a ``Measure`` keep no reference to a store, such as ``keys.store``,
+    but fetch it on every call. The reason is that loading a snapshot replaces the
+    stores.
     """
 
     def registrations(
@@ -253,10 +267,12 @@ def _first_generation(one: StoredService) -> int:
 def _sample[T](
     items: Collection[T], entry_of: Callable[[T], Entry], total: int, count: int
 ) -> Sample:
-    """Draw a stratified sample: one item from each of ``count`` equal ranges.
+    """Return a sample of at most ``count`` items, whose weights add up to ``total``.
 
-    Items that were created together are adjacent, so their share is nearly exact. A
-    fixed seed keeps the estimates steady while nothing changes.
+    The items are divided into ``count`` equal ranges, and one random item is taken from
+    each range (a stratified sample). Items that were created together are next to each
+    other, so such a batch gets almost exactly its true share of the sample. The random
+    seed is fixed, so that the estimates stay the same while the items do.
     """
     found, random = list(items), Random(0).random
     if (step := len(found) / count) > 1:

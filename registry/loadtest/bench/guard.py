@@ -20,7 +20,11 @@ _WATCHED_LIMITS = (
 
 
 class Guard:
-    """Compares each replica with the cluster's state before the load."""
+    """Checks the replicas for signs that the benchmark's load does harm.
+
+    The signs are a failed request, a limit that is filling up, an election, or a
+    problem that the cluster did not report before the run.
+    """
 
     def __init__(self, target: Target, service: str, before: Cluster) -> None:
         self._target, self._service = target, service

@@ -62,13 +62,18 @@ class Platform:
         self.check_port = 0
         # Maps the path of each instance's health check to the time of its last probe.
         self.checked_s: dict[bytes, float] = {}
-        # The registry distinguishes clients by address. On Linux, each instance can use
-        # its own loopback address.
+        # True if each simulated instance connects from a loopback address of its own.
+        # The registry tells clients apart by their address, so the instances then look
+        # like separate clients. This needs Linux, and a cluster at 127.0.0.1.
         hosts = {urlsplit(url).hostname for url in target.urls}
         self.has_sources = sys.platform == "linux" and hosts == {"127.0.0.1"}
 
     async def grow(self, size: int, within_s: float) -> None:
-        """Start our share of ``size`` instances, spread over ``within_s``."""
+        """Start instances, so that all processes together run ``size`` of them.
+
+        This process starts only the instances of its own services. Their starts are
+        spread over ``within_s``.
+        """
         share = self.share
         if share.mix.checked_pct and self._server is None:
             self._server = await asyncio.start_server(
@@ -91,8 +96,8 @@ class Platform:
             await deregister(connection, instance.id)
 
         self.is_stopping = True
-        # Close only a few connections at a time. If thousands closed together, they
-        # could cause a Raft election.
+        # Close only a few connections at a time. If thousands closed together, the
+        # replicas could become so busy that they start a Raft election.
         left = await remove_all(self.target, self.instances, remove)
         if self._server is not None:
             self._server.close()
@@ -199,8 +204,9 @@ class _Instance:
                 "port": platform.check_port,
                 "path": path.decode(),
                 "interval_seconds": CHECK_EACH_S,
-                # Remove the instance soon after its lease expires. Otherwise the
-                # instances of a killed run would stay for an hour.
+                # If the run is killed, this check fails. Have the registry then remove
+                # the instance soon after its lease expires. Without this setting, the
+                # instance would stay for an hour.
                 "remove_after_seconds": ttl_s,
             }
             body |= {"checks": [check], "ttl_seconds": max(ttl_s, CHECKED_TTL_S)}
@@ -260,7 +266,10 @@ class _Instance:
 
 
 def _counts_of(called: list[_Instance]) -> list[reporter.Counts]:
-    """Use the client library's own code to build a report of successful calls."""
+    """Return a report of CALLS successful calls to each instance in ``called``.
+
+    The report is built with the client library's own code.
+    """
     tally, first = reporter.Tally(), reporter.FirstTry("ok", status=200)
     for one in called * CALLS:
         address, took_s = host_port(one.host, one.port), random.uniform(0.005, 0.015)
@@ -271,9 +280,10 @@ def _counts_of(called: list[_Instance]) -> list[reporter.Counts]:
 
 
 def _is_among(number: int, percent: float) -> bool:
-    """True for ``percent`` % of all numbers.
+    """Return True for ``percent`` % of all instance numbers.
 
-    The golden ratio spreads them evenly, whatever the size of a service.
+    Multiplying by the golden ratio scatters the chosen numbers evenly. So they are
+    spread evenly over the services too, however many instances a service has.
     """
     return number * 61.803399 % 100 < percent
 

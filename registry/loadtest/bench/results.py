@@ -33,7 +33,7 @@ class Ended(Exception):
 
 
 class Figures(Struct):
-    """The rate and latencies of one series in one period."""
+    """The rate and latencies of one ``Series``, such as lookups, in one ``Period``."""
 
     per_second: float
     p50_ms: float

@@ -74,9 +74,10 @@ def steps(first: int, last: int) -> Iterator[int]:
 def next_growth(added: int, size: int, second: Tally) -> int:
     """Return how many instances to start in the next second.
 
-    The rate adapts to the latency of registrations, because one TLS handshake costs the
-    same as several minutes of an instance's requests. At a fixed rate, the run would
-    measure how fast instances can start, not how many the cluster can carry.
+    Starting an instance is expensive: its TLS handshake costs as much as several
+    minutes of its requests. So at a fixed rate of starts, the run would measure how
+    fast instances can start, not how many the cluster can carry. Instead, the rate
+    rises while registrations are fast, and is halved when they become slow.
     """
     is_quick = second.percentile(Series.REGISTRATIONS, 90) <= QUICK_START_MS
     wanted = added + LEAST_ADDED if is_quick else added // 2
@@ -208,10 +209,11 @@ class Bench:
 
 
 async def _free_prefix(connection: Connection, prefix: str) -> str:
-    """Return a prefix that no running benchmark uses.
+    """Return a prefix for service names that no running benchmark uses.
 
-    The names of earlier runs are reused, because the catalog would remember each new
-    name as another ended service.
+    We take the first free letter instead of a random name, so that a run reuses the
+    service names of earlier runs. The catalog remembers services that have ended, and
+    new names in each run would keep adding to that list.
     """
     for letter in string.ascii_lowercase:
         path = f"/services/{prefix}{letter}-0?status=all&consistent=true"

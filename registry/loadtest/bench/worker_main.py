@@ -39,9 +39,10 @@ async def _work() -> int:
                 busy = (time.process_time() - cpu_s) / (time.monotonic() - at_s)
                 platform.tally.record(Series.CPU, 100 * busy)
             cpu_s, at_s = time.process_time(), time.monotonic()
-            # Record our own delay now. After a pause of this process, slow responses
-            # and the parent's current message may be handled before the meter's timer
-            # fires, and the cluster would get the blame.
+            # Record how long this process was delayed, before we send the measurements.
+            # After a pause of this process, the meter's own timer may not have fired
+            # yet. The parent would then see slow responses without the delay that
+            # explains them, and would blame the cluster.
             meter.look()
             platform.target.logins = order.logins
             tally, platform.tally = platform.tally, Tally()

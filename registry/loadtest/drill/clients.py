@@ -43,8 +43,9 @@ RETURN_S = 2.0
 RETRY_S = 0.2
 # HTTP statuses that no fault of a replica can explain. They end the drill.
 _FATAL = (403, 429, 507)
-# The error text for an unknown registration. The text includes the error code, because
-# a bare 404 may also come from an ingress without endpoints.
+# The error text with which a replica says that a registration is unknown. The status
+# 404 alone would not prove that, because a Kubernetes ingress with no replica behind it
+# may also respond with 404. So the text includes the registry's own error code.
 _UNKNOWN_ID = f"404 {UnknownServiceId.code}"
 
 
@@ -193,8 +194,9 @@ class Clients:
 
     async def _read_after_write(self, connection: Connection) -> None:
         """Read right after a write, because a stale read is most likely then."""
-        # Add jitter. Without it, each read would follow a write that went to the same
-        # replica.
+        # The writers take turns at a fixed rhythm, each at its own replica. So wait for
+        # a random time first. Otherwise this reader would always follow the same
+        # writer, and test the writes of just one replica.
         await asyncio.sleep(random.uniform(0, len(self._lanes) / WRITES_PER_S))
         if not self._is_stopping:
             self._has_written.clear()

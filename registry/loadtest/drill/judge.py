@@ -1,7 +1,8 @@
 """Checks a cluster's responses for violations of its guarantees. Does no I/O.
 
-A request without a response may take effect at any later time, so it proves nothing.
-Each registration therefore has a new id, and only acknowledged writes are checked.
+A write that got no response may still take effect at any later time. So only
+acknowledged writes are checked. Each registration also gets a new id, so that such a
+late write cannot affect a registration that we check.
 """
 
 from collections import deque
@@ -24,9 +25,12 @@ class Expected(NamedTuple):
 class Writes:
     """Checks that consistent reads include all acknowledged writes.
 
-    The writes are numbered registrations with a lease of ``ttl_s``, and their removals.
-    If a read misses a write and the latest read also misses it, the write is *lost*. If
-    the latest read has it, the earlier read was *stale*.
+    The drill's writes are numbered registrations with a lease of ``ttl_s``, and the
+    removals of these registrations. If a read does not reflect an acknowledged write,
+    the most recent read decides what went wrong:
+
+    - If the most recent read does not reflect the write either, the write is *lost*.
+    - If it does, the write is safe, and the earlier read was *stale*.
     """
 
     def __init__(self, ttl_s: float) -> None:
@@ -84,10 +88,10 @@ class Writes:
                 self._note(number, "removal", is_missed=number in removed)
 
     def missed(self, *, is_lost: bool) -> list[tuple[int, str]]:
-        """Return the writes that reads have missed.
+        """Return the acknowledged writes that some read did not reflect.
 
-        With ``is_lost``, return the lost writes. Otherwise return the writes that only
-        stale reads have missed.
+        With ``is_lost``, return those that the most recent read did not reflect either.
+        Otherwise return those that showed up later, which means that a read was stale.
         """
         return [write for write, lost in self._missed.items() if lost == is_lost]
 
@@ -137,7 +141,11 @@ class Leases:
         renewals.clear()
 
     def expired(self, service_id: str, index: int, now_s: float) -> None:
-        """Check an expiry from the history. It happened at ``now_s`` or earlier."""
+        """Check whether a lease has expired too soon after its last renewal.
+
+        The expiry was found in the service's history, at the log position ``index``. It
+        happened at ``now_s`` or earlier.
+        """
         if (service_id, index) not in self._judged:
             self._judged.add((service_id, index))
             before = [s for at, s in self._renewals.get(service_id, ()) if at < index]
