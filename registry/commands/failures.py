@@ -40,8 +40,9 @@ _SILENCES = (
         Silence.REFUSED,
     ),
     (re.compile("certificate is not trusted"), Silence.UNTRUSTED),
-    # Status 5xx is not matched: 502 to 504 can come from a proxy whose replicas are
-    # down.
+    # The address does not seem to belong to a service registry. An HTTP status of 5xx
+    # is no evidence of that: a proxy in front of the replicas can respond with 502 to
+    # 504 while the replicas are down.
     (re.compile(r"(not|from) a service registry|answered [234]\d\d;"), Silence.STRANGE),
 )
 
@@ -69,7 +70,11 @@ class CommandFailed(click.ClickException):
     def __init__(
         self, message: str, problem: Mapping[str, object] | None = None, **more: object
     ) -> None:
-        """``more`` adds fields, such as a ``code``, to the problem document."""
+        """Create the error from a message for people and a document for programs.
+
+        ``problem`` is the JSON document that ``--output json`` prints. By default, it
+        holds just the message. ``more`` adds fields to that document, such as ``code``.
+        """
         super().__init__(redact(message))
         fields = {**(problem or {"detail": message}), **more}
         self.problem = {name: redact_all(value) for name, value in fields.items()}

@@ -53,6 +53,6 @@ def refuse_placeholder(text: str) -> None:
 def is_quoted(text: str) -> bool:
     """True if the text is in quotes.
 
-    If the text is a secret, the quotes may be part of the secret.
+    This is for secrets, whose quotes we do not remove: they may be part of the secret.
     """
     return len(text) > 1 and _QUOTED.fullmatch(text) is not None

@@ -100,12 +100,13 @@ class _Reading:
     def take_alias(
         self, setting: Setting, raw: object, source: str, place: str, rival: str
     ) -> None:
-        """Store a value that was given under a setting's alias.
+        """Store a value that was given under a setting's alternative name (alias).
 
-        Call this only after the setting's main name has been read. ``rival`` names a
-        source of settings. If that source has given a value under the main name, the
-        alias must have the same value. Version 0.3.0 ignored aliases, so an invalid
-        value is only a warning.
+        Call this only after the setting's main name has been read. If one source gives
+        different values under the two names, that is a mistake. ``rival`` says which
+        source to compare with: the same file, or the main name's environment variable.
+
+        An invalid value is only a warning, because version 0.3.0 ignored aliases.
         """
         tried, name = _Reading(self.home), setting.name
         tried.take(setting, raw, source, place)
@@ -141,17 +142,23 @@ class _Reading:
     def take_literally(
         self, setting: Setting, text: str, place: str, reason: str
     ) -> None:
-        """Store a text unparsed, and add a warning."""
+        """Use a value exactly as it was written, without parsing it.
+
+        This is for values that version 0.1.0 used in that way. ``reason`` is added as a
+        warning.
+        """
         self.values[setting.name], self.origins[setting.name] = text.strip(), place
         self.warnings.append(f"{place} = {_shown(text)}: {reason}")
 
 
 def _was_accepted(setting: Setting, text: str) -> bool:
-    """Return True if version 0.1.0 accepted this text unchanged.
+    """Return True if version 0.1.0 accepted this text as the setting's value.
 
-    Every path counts as accepted, because that version did not open every file, and so
-    could start with a wrong path. But a text that looks like a private key or a token
-    is never accepted, because our messages would reveal it.
+    Such a value causes only a warning, even if it is invalid today.
+
+    Any path counts as accepted: that version did not open every file, so it could start
+    with a wrong path. The exception is a path that looks like a private key or a token.
+    We reject it, because our messages would reveal the secret.
     """
     if setting.name in _ANY_TEXT:
         return True
@@ -342,7 +349,8 @@ def _env_value(setting: Setting, text: str) -> object:
     is_text = setting.parse in (parse_path, parse_text)
     value = plain_value(text, may_hold_marks=is_text)
     if not is_text and value[:1] in ("[", "{"):
-        # Templates write lists as JSON. But an IPv6 address also begins with "[".
+        # The value may be JSON, because templates write lists that way. If it does not
+        # parse, keep it as text: an IPv6 address also begins with "[".
         with suppress(ValueError):
             return parse_json(value)
     return value
@@ -374,7 +382,8 @@ def _with_password(reading: _Reading, config: Config) -> Config:
         text = read_password(hana.password_file)
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
-        # The operator may have given the password in place of the file's name.
+        # Redact the file's name in the message, because the operator may have given the
+        # password itself in place of the name.
         name = redact_path(hana.password_file)
         reading.mistakes.append(f"hana.password_file ({origin}): {name}: {reason}")
         return config

@@ -55,8 +55,9 @@ OTHER_ENV: frozenset[str] = frozenset(
 KNOWN: frozenset[str] = OTHER_ENV | set(BY_ENV)
 _CLIENTS_FILE = "SERVICE_REGISTRY_TOKEN_FILE"
 _REPLICAS_FILE = "SERVICE_REGISTRY_TOKENS_FILE"
-# People may combine our prefix with another program's word for a setting. This maps
-# each such word to our own setting.
+# People may guess a variable's name from other programs, and write
+# SERVICE_REGISTRY_PORT, for example. This maps the ending of each such name to the
+# setting that we suggest instead.
 _OTHER_WORDS = {
     "ADDR": "SERVICE_REGISTRY_BIND",
     "CONFIG": "the option --config",
@@ -127,9 +128,9 @@ def unknown_names(environ: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     that has no variable, the correct name is the setting's name in the configuration
     file.
     """
-    # Someone may put the path of the replica's tokens file into the similar variable
-    # for a client's token file. The replica would then have no tokens, and its API
-    # would be open to everyone.
+    # Warn if the path of the replica's tokens file is in SERVICE_REGISTRY_TOKEN_FILE,
+    # which is for clients, instead of SERVICE_REGISTRY_TOKENS_FILE. With this easy
+    # mistake, the replica would have no tokens, and its API would be open to everyone.
     is_replicas = environ.get(_CLIENTS_FILE, "").strip(" \"'").endswith(".toml")
     if is_replicas and not environ.get(_REPLICAS_FILE):
         yield _CLIENTS_FILE, _REPLICAS_FILE
@@ -177,8 +178,9 @@ def _mistyped(letters: str, environ: Mapping[str, str]) -> str:
         end = letters.removeprefix(beginning)
         if end == letters or len(end) > _MAX_COMPARED_CHARS:
             continue
-        # Other programs also connect to SAP HANA, and use variables such as HANA_USER
-        # and HANA_HOST.
+        # A variable such as HANA_USER or HANA_HOST may belong to another program that
+        # connects to SAP HANA. So suspect a typo only if the name begins with
+        # HANA_ODATA, or if HANA_ODATA_URL is set.
         if beginning == "hana" and not (
             end.startswith("odata") or environ.get("HANA_ODATA_URL")
         ):
@@ -201,10 +203,11 @@ def _key(setting: Setting) -> str:
 
 
 def _ends(beginning: str, also: dict[str, str]) -> dict[str, str]:
-    """Find the variable names that start with ``beginning``.
+    """Return a table for the variable names that start with ``beginning``.
 
-    The result maps the rest of each name (the part after ``beginning``) to its setting.
-    That rest is written in lower case, without underscores.
+    Each dict key is the ending of such a name, in lower case and without underscores.
+    Its value is the setting to suggest. For example, with the beginning "hana", the
+    ending "odataurl" maps to HANA_ODATA_URL.
     """
     known = {s.env: s.env for s in SETTINGS} | {_key(s): _advice(s) for s in SETTINGS}
     letters = {name.replace("_", "").lower(): advice for name, advice in known.items()}

@@ -304,9 +304,10 @@ def find_doubts(config: Config, origins: Mapping[str, str]) -> list[str]:
 def complete(
     config: Config, environ: Mapping[str, str], origins: dict[str, str]
 ) -> Config:
-    """Derive the settings that were not given, and mark them in ``origins``.
+    """Fill in the settings that the user has not given, such as the node id.
 
-    Raises ValueError if there is no place for the data.
+    ``origins`` is updated to say that these values were derived. Raises ValueError if
+    the data directory is not set, and there is no home folder to put it in.
     """
     cluster = config.cluster
     derived: dict[str, object] = {}
@@ -343,8 +344,9 @@ def with_http_port(config: Config, port: int) -> Config:
     if config.bind_address.port != 0:
         return config
     advertise = config.cluster.advertise
-    # The parser refuses port 0 in an address that the user gives. So if the advertised
-    # address has port 0, we must have derived that address ourselves.
+    # If the advertised address has port 0, put the actual port there, too. This cannot
+    # change an address that the user gave, because the parser refuses port 0 in those.
+    # So we must have derived the address ourselves.
     if advertise.endswith(":0"):
         advertise = f"{advertise.removesuffix('0')}{port}"
     return msgspec.structs.replace(

@@ -22,8 +22,9 @@ MAX_FILES = 100
 XSUAA_TOKEN_PATH = "/oauth/token"
 # `cf service-key` prints this line before the service key.
 _GREETING = re.compile(r"\AGetting key .*")
-# The token server's URL is checked with this pattern first, because the errors of
-# Python's URL parser would quote a text that may be secret.
+# We check the token server's URL with this pattern before we pass it to Python's URL
+# parser. That parser's error messages would quote the invalid text, which may contain a
+# secret.
 _URL = re.compile(
     r"https?://([\w.-]+|\[[0-9A-Fa-f:]+\])(:\d{1,5})?(/[!-~]*)?", re.ASCII
 )

@@ -34,7 +34,8 @@ class Address(NamedTuple):
 # data directory.
 ADMIN_SOCKET = "admin.sock"
 
-# Link-local addresses, and the metadata services of clouds.
+# By default, health checks may not connect to these networks. They are the link-local
+# addresses, and the metadata services of clouds.
 DENIED_NETWORKS = (
     "169.254.0.0/16",
     "fe80::/10",
@@ -83,12 +84,16 @@ class LoadBalancingConfig(msgspec.Struct, frozen=True):
 
 
 class ClusterSettings(msgspec.Struct, frozen=True):
-    """The members, and how they communicate. No peers means a single replica.
+    """The cluster's members, and how they communicate.
 
-    Invariant of a checked configuration: ``node_id`` and ``data_dir`` are not empty;
-    ``peers`` is empty or contains ``node_id``; ``raft_bind`` is None exactly when there
-    is no other member; the three TLS files are either all set or all empty. A read
-    replica has peers, but is not among them, and has no ``raft_bind``.
+    If ``peers`` is empty, the cluster has a single replica. Once the configuration has
+    been checked, these invariants hold:
+
+    - ``node_id`` and ``data_dir`` are not empty.
+    - The three TLS files are either all set or all empty.
+    - For a member, ``peers`` is empty or contains ``node_id``. ``raft_bind`` is None
+      exactly when there is no other member.
+    - A read replica has peers, but is not one of them. It has no ``raft_bind``.
     """
 
     node_id: str = ""
@@ -176,9 +181,11 @@ class Config(msgspec.Struct, frozen=True):
     log_level: str = "info"
     log_format: str = "auto"
     request_deadline_seconds: float = 5.0
-    # Slightly more than 5 s, because many clients send a request every 5 s.
+    # How long a stopping replica waits for its clients to disconnect. Many clients send
+    # a request every 5 s, so we wait slightly longer than that.
     connection_drain_seconds: float = 5.5
-    # 0 means that only the limits reported by the kernel apply.
+    # Lowers the replica's memory limit. With 0, the replica uses the limit of its
+    # machine or cgroup, as the kernel reports it.
     memory_limit_mib: int = 0
     service_ttl_seconds: float = 300.0
     health_check: HealthCheckConfig = HealthCheckConfig()

@@ -113,6 +113,6 @@ def file_response(
     }
     if is_unchanged(request.headers.get("If-None-Match"), headers["ETag"]):
         return web.Response(status=304, headers=headers)
-    # JSON is always UTF-8.
+    # Name a charset only for text types. JSON needs none, because it is always UTF-8.
     charset = "utf-8" if kind.startswith("text/") else None
     return web.Response(body=body, headers=headers, content_type=kind, charset=charset)

@@ -13,8 +13,8 @@ from registry.wire.times import time_of
 # Backups that are closer together than this count as one backup. For example, several
 # machines may each save one.
 SAME_BACKUP_MS = 30_000
-# Backups count as scheduled if two consecutive gaps between backups differ by at most
-# this fraction.
+# We assume that backups run on a schedule if two consecutive intervals between them
+# have about the same length. They may differ by this fraction of the longer interval.
 EVEN_SHARE = 0.1
 # A backup is overdue after this many times the usual gap between backups. That leaves
 # time for one missed backup, and lets the next backup take a little longer.

@@ -74,10 +74,11 @@ def stand_in_findings(
 
 
 def _relevant_bars(registration: Registration) -> list[Bar]:
-    """Return the records (bars) that block a registration from a name, for reporting.
+    """Return those of a registration's bars that are worth reporting.
 
-    If a name is blocked because another service has a similar spelling (SPELLING), the
-    other bars on that name are left out.
+    A bar is a record that blocks a registration from a name. One name can have several
+    bars. If one of them says that another service has a similar spelling (SPELLING), we
+    leave out the other bars on that name.
     """
     bars = registration.bars
     spelled = {bar.name for bar in bars if bar.tag == SPELLING}

@@ -232,9 +232,10 @@ def merged_lines(
 
 
 def _causes(answers: dict[str, Why]) -> list[str]:
-    """List the tokens that any replica has refused.
+    """Return a "cause" line for each token that a replica has refused.
 
-    Only the replica that got a heartbeat knows that its token was refused.
+    A refused token is known only to the replica that received the heartbeat with that
+    token. So we collect these findings from all replicas.
     """
     found = _printable(f for one in answers.values() for f in one.findings)
     causes = (f"- cause: {_with_advice(f)}" for f in found if f.code == TOKEN_REFUSED)
@@ -259,7 +260,8 @@ def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
     counts = list(
         _count_lines(answer, has_states=bool(said), has_outages=bool(outages))
     )
-    # Skip the findings about clients: ``merged_lines`` combines those of all replicas.
+    # Leave out the findings about clients here. ``merged_lines`` collects them from all
+    # replicas, and prints them together.
     known = {*CODES, CLUSTER_REPLACED, TOKEN_REFUSED}
     if counts or machines or said:
         known.add("none_healthy")
@@ -350,7 +352,8 @@ def _condensed(
             "unrouted": "unrouted" in problems,
             "failed_over": "failed_over" in problems,
             "policy_failover": any(n in one.text for s in said for n in s.notes),
-            # ``merged_lines`` prints the warnings of all replicas together.
+            # A "warned" finding would always be a repetition, because ``merged_lines``
+            # prints the warnings of all replicas together.
             "warned": True,
             "machine": answer.matched != "host",
             "machine_draining": one.advice in held,
@@ -369,7 +372,11 @@ def _condensed(
 
 
 def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
-    """Reword a finding to match the printed states, and remove the cause's code."""
+    """Reword a finding so that it uses the same words as the printed states.
+
+    This also removes the internal code from the cause that the finding quotes. ``said``
+    are the service states that were already printed.
+    """
     if not (found := _AFTER_TIME.fullmatch(finding.text)):
         return finding
     what, cause, advice = found[1], cause_text(found[2]), finding.advice
@@ -387,7 +394,11 @@ def _reworded(finding: Finding, said: Sequence[ServiceHealth]) -> Finding:
 
 
 def _with_advice(finding: Finding) -> str:
-    """Join a finding and its advice, so that merging keeps them together."""
+    """Return a finding's text, followed by its advice on a second line.
+
+    The two form one string, so that they stay together when the lines of all replicas
+    are merged.
+    """
     suffix = f"\n    try: {plain(finding.advice)}" if finding.advice else ""
     return finding.text + suffix
 

@@ -32,7 +32,9 @@ _ORIGIN = re.compile(
 class _Member(NamedTuple):
     finding: Finding
     where: str = ""
-    # The finding's text without the instance's address, its ids and its origin.
+    # What the finding says about the instance. The instance's address and ids are
+    # removed from this text. So is the ending "it comes from …", except for the name of
+    # a sync or a datacenter.
     what: str = ""
     # Matches the address and the ids of the instance. None if the finding is not about
     # an instance.
@@ -46,7 +48,12 @@ class _Member(NamedTuple):
 
 
 class Grouped(NamedTuple):
-    """The merged findings, and the instances that are now shown only in a group."""
+    """The result of ``grouped``.
+
+    ``findings`` has one finding for each group. ``represented`` names the instances
+    that no longer have a finding of their own, because they were merged into another
+    instance's finding.
+    """
 
     findings: list[Finding]
     represented: set[str]
@@ -55,7 +62,11 @@ class Grouped(NamedTuple):
 def grouped(
     findings: Iterable[Finding], registrations: Iterable[Found | Transition]
 ) -> Grouped:
-    """Merge equal findings about ``registrations``, including ended registrations."""
+    """Merge the findings that say the same thing about different instances.
+
+    ``registrations`` provides the addresses and ids of the instances. It may include
+    registrations that have ended.
+    """
     ids: dict[str, list[str]] = {}
     for one in registrations:
         own = (one.service_id, one.client_id if isinstance(one, Found) else "")

@@ -138,8 +138,9 @@ def _lines(root: click.Command) -> list[str]:
 
 
 def _shell_prefix(line: str, typed: str) -> str:
-    """Return the prefix of ``typed`` that the shell has split off as other words.
+    """Return the start of ``typed`` that the shell will not replace.
 
+    The shell splits a word at certain characters, and completes only the last piece.
     For example, bash splits HOST:PORT at the colon, so the result is ``HOST:``.
     """
     if line.split()[-1][:1] in "\"'":

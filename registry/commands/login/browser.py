@@ -55,7 +55,11 @@ class _Callback(BaseHTTPRequestHandler):
 
 
 def response_to(url: str, *, may_open: bool) -> dict[str, str]:
-    """Return the parameters of the issuer's redirect. Raises CommandFailed."""
+    """Have the person log in at ``url``, and wait for the result.
+
+    After the login, the issuer redirects the browser to REDIRECT_URI. Returns the query
+    parameters of that redirect. Raises CommandFailed.
+    """
     responses = Queue[dict[str, str]]()
     with ExitStack() as stack:
         try:

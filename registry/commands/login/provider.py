@@ -151,7 +151,8 @@ def _parse[T](content: bytes, kind: type[T]) -> T:
         return msgspec.convert(json.loads(content), kind)
     except msgspec.ValidationError as error:
         raise CommandFailed(f"the issuer's response is incomplete: {error}") from None
-    except ValueError, RecursionError:  # A captive portal, for example.
+    # A captive portal may have responded in place of the issuer, for example.
+    except ValueError, RecursionError:
         raise Unavailable("the issuer's response is not JSON") from None
 
 

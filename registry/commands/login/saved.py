@@ -84,8 +84,9 @@ def changing() -> Iterator[list[Login]]:
         with path.with_suffix(".lock").open("ab") as lock:
             _acquire(lock.fileno())
             logins = read()
-            # Create the new file before yielding. If the folder is read-only, we then
-            # fail before the caller has used up a refresh token.
+            # Create the new file before yielding, so that a read-only folder makes us
+            # fail early. Otherwise the caller could spend its refresh token on new
+            # tokens that we then cannot save.
             path.with_suffix(".new").unlink(missing_ok=True)
             with open(path.with_suffix(".new"), "xb", opener=_privately) as new:
                 yield logins
@@ -112,7 +113,11 @@ class LoginInUse:
     """The login that one command uses. Any thread may call ``header``."""
 
     def __init__(self, login: Login, cluster_at: Callable[[str], str]) -> None:
-        """``cluster_at`` returns the ``LoginOptions.cluster`` of an address."""
+        """Wrap a saved login.
+
+        ``cluster_at(url)`` says which cluster the replica at that URL belongs to. It
+        returns the value that the replica reports in ``LoginOptions.cluster``.
+        """
         self._login, self._cluster_at = login, cluster_at
         self._lock = Lock()
         self._retry_s = -inf
@@ -120,9 +125,10 @@ class LoginInUse:
         # view would not show that reason.
         self.on_expiry: Callable[[str], object] = lambda _: None
         self._trouble = "it cannot be renewed"
-        # True once one of the login's addresses has led to a replica of another
-        # cluster. From then on, no replica gets the login, because any addresses that
-        # we learned from that replica belong to the other cluster, too.
+        # True once we have found a replica of another cluster at one of the login's own
+        # addresses. From then on, we send the login to no replica at all. The reason is
+        # that we may have learned further addresses from that replica, and those belong
+        # to the other cluster, too.
         self._is_elsewhere = False
 
     def header(self, url: str) -> dict[str, str]:

@@ -66,10 +66,11 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         return
     found = answer.read(ServiceCallers)
     state = None if found.state == "unknown" else state_of(urls, name)
-    # Print the state without the callers, because the table below lists them. If the
-    # output is piped, also print the line with which earlier releases began their
-    # output, because scripts parse that line. That line may say "up" for a degraded
-    # service.
+    # Print the service's state without its callers, because the table below lists them.
+    #
+    # Earlier releases began their output with a different status line, and scripts
+    # parse that line. So print that line if the output is piped. It may say "up" even
+    # for a degraded service.
     if state and (is_terminal() or state.health == HealthState.DEGRADED):
         say_state(state, with_callers=False, traffic=found.traffic)
     if not (state and is_terminal()):
@@ -160,7 +161,11 @@ def _traffic_text(traffic: Traffic) -> str:
 
 
 def _notes(found: ServiceCallers) -> Iterator[str]:
-    """Yield notes about callers that are missing from the tables, or may be unknown."""
+    """Yield the notes that are printed with the tables of callers.
+
+    They name the services that run at a caller's address, and point out callers that
+    the tables may lack.
+    """
     for one in found.callers:
         if there := one.services_at_address:
             yield f"Services at {one.name}: {some_of(there, len(there))}."
@@ -259,7 +264,9 @@ def _dismiss(urls: list[str], name: str) -> CommandFailed | None:
         if not error.has_code(NotDown.code):
             return error
         found = callers_of(urls, name)
-        # An earlier try, whose response was lost, may have dismissed the service.
+        # The replica says that there is nothing to dismiss. That counts as success if
+        # the service is dismissed already: an earlier try of our request may have done
+        # that, and its response may have been lost.
         if found.state != "dismissed":
             return CommandFailed(error.message + _meant(found), error.problem)
     return None

@@ -80,7 +80,9 @@ def route(
       registry route shop
       registry route shop --zone eu-1 --explain
     """
-    # Always send explain=1, so that the pick does not use up a breaker's trial call.
+    # Send explain=1 even without --explain. This command makes no call, and a pick
+    # without explain=1 could use up a trial call, which tests whether an ejected
+    # instance works again.
     wanted = {"key": key, "zone": zone, "policy": policy, "explain": "1"}
     query = {option: value for option, value in wanted.items() if value}
     query |= parse_attributes(attributes)

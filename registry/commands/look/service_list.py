@@ -53,8 +53,9 @@ SERVICE_COLUMNS = ("service", "instances", "healthy")
 MAX_DESCRIBED = 10
 # A table with this many rows may scroll off the screen, so a summary line follows it.
 LONG_TABLE = 20
-# If any service has a problem, and more than this many are healthy, the healthy
-# services are only counted. Their rows would push the problems off the screen.
+# If some service has a problem, and more than this many services are healthy, we print
+# just the number of healthy services. A row for each of them would push the problems
+# off the screen.
 MAX_HEALTHY_ROWS = 100
 
 
@@ -124,7 +125,10 @@ def list_remote(
     urls: list[str], lists: Lists, datacenter: str, is_wanted: Callable[[str], bool],
     output: str, *, troubled: bool,
 ) -> None:  # fmt: skip
-    """Show the services of linked datacenters. They have no state here."""
+    """Show the services of linked datacenters, with their numbers of instances.
+
+    This cluster computes no state, such as "down" or "degraded", for these services.
+    """
     listed, sent = _ask_services(urls, lists, is_wanted, datacenter=datacenter)
     remote = (one for one in listed if is_remote(one.service_name))
     shown = [one for one in remote if not troubled or one.healthy != one.instances]
@@ -209,8 +213,8 @@ def _show_states(
         for one in states.described
         if one.service_name in counted or listed is None or one.health != "healthy"
     ]
-    # If the list of states was truncated, a service may be missing from that list
-    # without being healthy.
+    # A service that is missing from the list of states is normally healthy. But if that
+    # list was truncated, we cannot tell, so show no state for such a service.
     rest = None if states.left_out else HealthState.HEALTHY
     rows += (_row(name, rest, one, None) for name, one in counted.items())
     table = [row for row in rows if row["service"] not in described]

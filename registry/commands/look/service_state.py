@@ -37,7 +37,8 @@ class ServiceState:
     # How many healthy instances are ejected by their breakers.
     cut_off: int = 0
     # How many of the ejected instances have a breaker that an operator has forced open.
-    # These never get calls. Other ejected instances can still get calls in panic mode.
+    # These instances never get calls. Other ejected instances can still be picked as a
+    # last resort, which is called panic mode.
     forced_open: int = 0
     # If no instance is healthy: the instance whose status changed most recently.
     latest: Found | None = None
@@ -57,7 +58,8 @@ def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceSta
     answer = ask(urls, "GET", path, has="matched", timeout_s=READ_TIMEOUT_S).read(Why)
     if answer.matched != "service":
         return ServiceState(name)
-    # The response lists at most 50 instances, but those with problems come first.
+    # The response lists at most 50 instances, so the breakers that we count below may
+    # be incomplete. But the instances with problems come first in that list.
     listed, healthy = answer.instances, answer.counts.healthy
     breakers = [i.breaker for i in listed if i.status == "healthy"]
     latest = max(listed, key=lambda i: i.since or "", default=None)
@@ -80,7 +82,8 @@ def service_state(urls: list[str], name: str, *, consistent: bool) -> ServiceSta
 class Impact:
     """The state of the affected services after a drain or a deregistration."""
 
-    # One registration of each service that cannot be called now.
+    # The services that cannot be called now. Each is represented by one of its
+    # registrations.
     lost: tuple[Target, ...] = ()
     # The total number of services that cannot be called, if ``lost`` lists only some of
     # them.
@@ -154,7 +157,8 @@ class Impact:
 def impact_of(urls: list[str], targets: Iterable[Target]) -> Impact:
     """Find out whether the services of these registrations can still be called.
 
-    The registrations may have ended.
+    ``targets`` may include registrations that no longer exist, as after a
+    deregistration.
     """
     lost: list[Target] = []
     seen, failed_over = set(), {}

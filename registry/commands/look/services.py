@@ -161,7 +161,8 @@ def services(
         say(f"no instance {'matches' if pattern else 'is troubled'}", err=True)
     if any(one.separate for one in instances):
         _explain_shared(urls, name)
-    # The headline about the service's state has already given the number of instances.
+    # If the service's state was shown, its headline has already given the number of
+    # instances. So ``_explain_missing`` is not needed in that case.
     if shows_state:
         if state and (state.problems or state.others):
             more = "--all shows all instances, and " * bool(state.others and not every)

@@ -74,7 +74,10 @@ def state_of(
 
 
 class Headline(NamedTuple):
-    """A line about all services, for a view of the cluster."""
+    """A one-line summary of the services with problems, and its colour.
+
+    `registry status` and `registry dev` show it with the state of the cluster.
+    """
 
     text: str = ""
     colour: str = "red"
@@ -167,7 +170,11 @@ def state_lines(
     with_advice: bool = False,
     already_shown: Container[tuple[str, str]] = (),
 ) -> list[str]:
-    """Describe a service, without the (address, cause) pairs in ``already_shown``."""
+    """Return lines that describe a service's state and its problems.
+
+    ``already_shown`` holds the causes that the command has already printed, as pairs of
+    an instance's address and the cause. These causes are not repeated.
+    """
     lines = []
     for one in state.problems:
         is_shown = (one.address, one.cause) in already_shown
@@ -248,9 +255,9 @@ def say_causes(states: Sequence[ServiceHealth]) -> None:
 
 
 def causes_first(states: Sequence[ServiceHealth]) -> list[ServiceHealth]:
-    """In a terminal, move the services that are likely causes to the front.
+    """Put first the services that probably cause other services' problems.
 
-    Piped output keeps the original order.
+    This applies only in a terminal. Piped output keeps the original order.
     """
     causes = {one.likely_cause.service_name for one in states if one.likely_cause}
     if not is_terminal():
@@ -281,12 +288,12 @@ class Description(NamedTuple):
 
 
 def descriptions(states: Sequence[ServiceHealth], limit: int) -> list[Description]:
-    """Choose the services to describe, so that one cause cannot hide the others.
+    """Choose which services to describe, in at most ``limit`` descriptions.
 
-    Services with the same cause are merged only if they have the same owner and
-    runbook. If there are more than ``limit`` descriptions, first choose one description
-    for each cause. Then add descriptions with the same causes but other owners, until
-    there are ``limit`` descriptions.
+    Services whose problems have the same cause share one description, but only if they
+    also have the same owner and runbook. So one cause can have many descriptions, which
+    must not crowd out the other causes. We therefore first take one description for
+    each cause. If that leaves room, we add the further descriptions of those causes.
     """
     incidents = _incidents(states)
     sizes = Counter(incidents.values())

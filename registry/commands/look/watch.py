@@ -43,7 +43,8 @@ if TYPE_CHECKING:
     from registry.client import BlockingView, Change, Instance
 
 COLUMNS = ("service_id", "address", "zone", "weight", *PLAIN_NAMES, "tags", "since")
-# The columns after the address. The screen shows as many of them as fit.
+# On the screen, each row begins with the address. These columns follow it, as many of
+# them as fit.
 OPTIONAL_COLUMNS = (*COLUMNS[2:], "service_id")
 # If the list of instances is at least this old, the screen shows its age.
 OLD_S = 1.0
@@ -81,12 +82,14 @@ def watch(name: str, command: str, url: str, output: str) -> None:
     allow_login(not command)
     authorization_for(urls)
     show_warnings()
-    # Imported here, as it loads aiohttp, which other commands do not need.
+    # The client library is imported here, because it loads aiohttp. Other commands do
+    # not need aiohttp.
     from registry.client import Registry, RegistryError, Unavailable
 
     own = own_replica.settings()
     tls = own_replica.tls_context(own, urls)
-    # Let the client library read the CA setting itself, so that the library's error
+    # Unless the settings name a TLS certificate, pass no TLS context to the client
+    # library. The library then reads the CA setting itself, and in that case its error
     # messages include advice.
     if not own.tls.cert_file:
         tls = None
@@ -163,7 +166,11 @@ class ServiceView:
 
 
 def _frames(view: BlockingView, urls: list[str], name: str) -> Iterator[Frame]:
-    """Yield frames forever, even without changes, as the list's age keeps growing."""
+    """Yield a frame for the live view every REFRESH_S seconds, forever.
+
+    A new frame is needed even if no instance has changed: the screen may show how old
+    the list of instances is, and that age keeps growing.
+    """
     state: ServiceHealth | None = None
     lines: list[str] = []
     # Older replicas report only outages, and no states.

@@ -67,10 +67,11 @@ def audit(url: str, output: str, **wanted: object) -> None:
 
 
 def _short_row(one: AuditRecord) -> tuple[str, ...]:
-    """Make a row without a column for details.
+    """Make a table row in which the details are part of the request column.
 
-    A detail replaces its placeholder in the request's path. Details without a
-    placeholder are shown after the path.
+    The request's path may have placeholders, such as ``{name}``. Each is replaced by
+    the record's detail of that name. The remaining details follow the path, as
+    ``name=value``.
     """
     details = {name.removeprefix("of_"): text for name, text in one.details.items()}
     path = "/".join(

@@ -249,7 +249,8 @@ def set_members(
     """
     urls, wanted = parse_urls(url), _ids_in(node_ids)
     cluster = ask(urls, "GET", "/cluster", has="members").read(Cluster)
-    # Adding an existing member changes nothing, and returns the leader's member list.
+    # To get the leader's list of members, ask to add a replica that is a member
+    # already. That request changes nothing, and its response has the list.
     answer = _add(urls, _staying(cluster, wanted, urls), 0.0)
     first = roster = answer.read(Roster)
     heard = {one.node_id for one in cluster.members if connection_to(one) is True}
@@ -296,7 +297,11 @@ def _ids_in(words: Sequence[str]) -> list[str]:
 
 
 def _staying(cluster: Cluster, wanted: Sequence[str], urls: Sequence[str]) -> str:
-    """Return a member that stays. Raises WrongSetting."""
+    """Return the id of one current member that is also in ``wanted``.
+
+    Raises WrongSetting if there is none, or if the only replica that we talk to would
+    have to remove itself.
+    """
     present = [one.node_id for one in cluster.members]
     staying = [one for one in present if one in wanted]
     if not staying:

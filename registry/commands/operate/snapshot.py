@@ -62,7 +62,11 @@ END_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
 class StrictPath(click.Path):
-    """Refuses a path that suggests an unset shell variable or a missing volume."""
+    """A path argument that rejects two likely mistakes.
+
+    An empty path probably comes from an unset shell variable. A path that ends with a
+    slash, but is not a directory, probably lies on a volume that is not mounted.
+    """
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
@@ -481,7 +485,11 @@ def _replace(path: Path, _: Path, summary: Summary) -> Path:
 
 
 def _check_not_empty(directory: Path, *, not_first: bool) -> None:
-    """Warn of an empty directory, or refuse it: its volume may not be mounted."""
+    """Warn if the backup directory holds no snapshot yet.
+
+    That may mean that its volume is not mounted. With ``not_first``, the user expects
+    earlier snapshots, so raise CommandFailed instead of warning.
+    """
     from registry.replication import backups
 
     if not backups.names_in(directory):
@@ -573,7 +581,8 @@ def _save_details(file: Path, pruned: Pruned | None) -> dict[str, object]:
         details["kept_of_other_clusters"] = pruned.others
         details["removed"] = list(pruned.removed)
         details["damaged"] = sorted(pruned.damaged)
-        # These files may hold data that this cluster has lost: see `_print_pruned`.
+        # The next two fields name snapshot files that may hold data which this cluster
+        # has lost. `_print_pruned` explains them to the user.
         details["later_writes"] = pruned.lost or None
         details["former_cluster"] = pruned.former or None
     return details
@@ -704,7 +713,7 @@ def recover(directory: Path, *, yes: bool) -> None:
 
 
 def _warn(replica: StoppedReplica, directory: Path) -> None:
-    """Say what may be lost."""
+    """Tell the user which data may be lost by recovering from this replica."""
     summary = replica.summary
     others = [name for name in replica.members if name != replica.node_id]
     click.echo(

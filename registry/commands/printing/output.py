@@ -98,7 +98,10 @@ def _terminal_width(stream: TextIO | None) -> int:
 
 
 def show_warnings() -> None:
-    """Write the warnings of the client library to stderr, like all other text."""
+    """Write the warnings of the client library to stderr.
+
+    Invisible characters in them are escaped, as in all other text that we print.
+    """
     handler = logging.StreamHandler()
     handler.setLevel(logging.WARNING)
     handler.addFilter(_make_visible)
@@ -181,8 +184,9 @@ def address_of(one: _Addressed) -> str:
 
 def plain(value: object) -> str:
     """Render a value as one line."""
-    # The test ``not value`` is also true for msgspec's UNSET, so we need not import
-    # msgspec here. Some commands would otherwise load msgspec only for this.
+    # A missing or empty value is shown as "-". That includes msgspec's UNSET, for which
+    # ``not value`` is true. Testing for UNSET by name would mean importing msgspec,
+    # which some commands do not need otherwise.
     if not value and not isinstance(value, int | float):
         return "-"
     if isinstance(value, bool):

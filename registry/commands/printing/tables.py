@@ -34,8 +34,9 @@ INDENT = 2
 # The minimum width for a column of sentences. If less width is left, that column moves
 # to a line of its own.
 MIN_SENTENCE = 24
-# The table keeps its layout if at most one row in ROWS_PER_WIDE_ONE is too wide. In a
-# row that is too wide, the cells after the wide cell move to the next line.
+# A few unusually wide cells do not change the layout of the whole table, as long as at
+# most one row in ROWS_PER_WIDE_ONE has such a cell. In those rows, the cells after the
+# wide cell move to the next line.
 ROWS_PER_WIDE_ONE = 4
 STATUS_STYLES = {
     "healthy": "green",
@@ -58,7 +59,8 @@ STATUS_STYLES = {
 }
 
 _Row = Sequence[Text]
-# Where a column's cells begin: the line within the row, and the offset on the screen.
+# Where a column's cells begin. A table row may take several lines, so this is a pair:
+# the number of the line within the row, and the offset from the left edge.
 _Place = tuple[int, int]
 
 
@@ -105,7 +107,8 @@ def compact_lines(
     widths = [max(column) for column in lengths]
     kept = [number for number, name in enumerate(names) if name not in optional]
     if _total([widths[i] for i in kept]) > width:
-        # Size the first column for typical values, so a few long addresses do not widen
+        # Even the required columns do not fit. So ignore unusually long values when
+        # choosing the first column's width. Otherwise a few long addresses would widen
         # all rows.
         header, *firsts = lengths[0]
         usual = 2 * median_low(firsts or [0])
@@ -203,11 +206,11 @@ def _without_empty_columns(table: Sequence[_Row]) -> list[_Row]:
 
 
 def _narrowed(table: Sequence[_Row], width: int) -> list[int]:
-    """Return the widths of the columns, as narrow as they can be.
+    """Return the narrowest possible width for each column.
 
-    If only a few cells of one column make the table too wide, these cells do not count
-    for the column's width. The cells that follow such a wide cell move to the next
-    line.
+    Sometimes the table is too wide only because of a few long cells in one column. That
+    column's width is then chosen without these cells. In a row with such a long cell,
+    the cells after it move to the next line.
     """
     lengths = _lengths(table)
     widths = [max(column) for column in lengths]
@@ -247,7 +250,8 @@ def _row_lines(row: _Row, places: Sequence[_Place], width: int) -> list[Text]:
     lines: list[Text] = []
     present = None
     for cell, (line, start) in zip([*row[:-1], first], places, strict=True):
-        # The previous value may be wider than its column.
+        # Start a new line if this column belongs on one, or if the previous cell is
+        # wider than its column and leaves no room for this cell.
         if line != present or cell_len(lines[-1].plain) + GAP > start:
             lines.append(Text())
             present = line

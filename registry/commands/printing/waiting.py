@@ -43,7 +43,7 @@ def begin_notices() -> None:
 
 
 def end_notices() -> None:
-    """Stop reporting waits, because such a line would garble a live view."""
+    """Turn off the notices about long waits, because they would garble a live view."""
     if context := click.get_current_context(silent=True):
         context.meta.pop(_SAID, None)
 

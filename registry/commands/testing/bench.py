@@ -19,8 +19,8 @@ from registry.loadtest.bench.results import OTHER_P99_MS, UNKNOWN, Period
 from registry.loadtest.bench.run import Bench, Plan, steps
 
 FIRST, STEP_S, HOLD_S = 500, 20.0, 60.0
-# The minimum length of a step with --checked. A missed health check can be noticed only
-# after the check's interval.
+# With --checked, each step of the load test must last at least this long. The test can
+# notice that a health check was missed only after the check's interval has passed.
 CHECKED_S = 15.0
 MAX_PROCESSES = 64
 # Without a terminal, a long step prints a progress line this often.

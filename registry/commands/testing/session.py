@@ -24,7 +24,8 @@ from registry.wire.cluster import Access, Cluster
 # The exit code of a test whose result is inconclusive.
 INCONCLUSIVE = Unavailable.exit_code
 NOT_CLEAN = "Some test instances could not be removed. They expire without an alert."
-# From this version on, the guard against mass expiry does not count test instances.
+# The leader has a guard against mass expiry, for the case that many leases expire at
+# once. From this version of the registry on, that guard ignores test instances.
 IGNORES_TESTS_SINCE = (0, 7)
 TOKEN_READ_EACH_S = 1.0
 _PREFIX = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}").fullmatch

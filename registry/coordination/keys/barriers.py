@@ -1,10 +1,13 @@
 """Lets consistent reads that arrive together share one read barrier.
 
-A barrier costs one round trip to a majority, regardless of how many readers wait for
-it. Busy clients would form many small groups, each with its own barrier. So when many
-readers are waiting, the next barrier is delayed briefly, until the clients that just
-got a response have sent their next read. The batcher of log writes gathers its writers
-in the same way.
+A consistent read must first wait until this replica has applied every write
+acknowledged so far. That wait is called a read barrier. It costs one round trip to a
+majority of the members, regardless of how many readers share it.
+
+With busy clients, the readers would split into many small groups, each with its own
+barrier. To avoid that, the next barrier is delayed briefly when many readers are
+waiting. That gives the clients that just got a response the time to send their next
+read. Writes to the log are gathered into batches in the same way.
 """
 
 import asyncio
@@ -13,21 +16,22 @@ from contextlib import suppress
 from registry.ports import Consensus
 from registry.replication.shared import Shared
 
-# A barrier is delayed to gather more readers, but only if at least this many readers
-# were waiting when the last barrier ended.
+# The "crowd" is the number of readers that were waiting when the last barrier ended.
+# The next barrier is delayed to gather more readers only if the crowd is at least this
+# large.
 CROWD = 8
-# The delay ends once the number of waiting readers reaches this fraction of the number
-# that were waiting when the last barrier ended.
+# A delayed barrier begins as soon as this fraction of the crowd has joined it.
 ENOUGH_SHARE = 0.9
-# If too few readers join, the delay lasts as long as the last barrier took, but stays
-# within these bounds.
+# If too few readers join, a delayed barrier begins after a timeout. The timeout is the
+# time that the last barrier took, limited to this range.
 MIN_GATHER_S, MAX_GATHER_S = 0.001, 0.01
 
 
 class SharedBarriers:
-    """Lets readers share barriers.
+    """Runs one read barrier for a whole group of consistent reads.
 
-    A reader joins only a barrier that has not begun yet, so its read is linearizable.
+    A reader joins only a barrier that has not begun yet. So the barrier covers every
+    write that was acknowledged before the read, which makes the read linearizable.
     """
 
     def __init__(self, consensus: Consensus) -> None:
@@ -40,9 +44,10 @@ class SharedBarriers:
         # ``_crowd`` is how many readers were waiting when the last barrier ended, and
         # ``_took_s`` is how long that barrier took.
         self._crowd, self._took_s = 0, 0.0
-        # True if a barrier has ended since the newest barrier began. If several
-        # barriers end in a row, only the first updates ``_crowd``, because the later
-        # ones would count only the readers that are left.
+        # Becomes False when a barrier begins, and True when any barrier ends. Several
+        # barriers can run at once. If they end one after another, this flag lets only
+        # the first of them update ``_crowd``. The later ones would count too few
+        # readers, because the first barrier's readers are gone by then.
         self._has_ended = False
         self._has_gathered = asyncio.Event()
 

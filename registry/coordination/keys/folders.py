@@ -33,13 +33,17 @@ class _Scope(NamedTuple):
 
 
 class Folders:
-    """The keys that one reader may see. The store may change between two calls."""
+    """Lists the keys that one reader may see, as folders.
+
+    This is not a snapshot: the store may change between two method calls.
+    """
 
     def __init__(self, keys: KeysMachine, patterns: Iterable[str], lane: Lane) -> None:
         """Each of ``patterns`` is a key, or a prefix followed by a star."""
         self._keys = keys
         self._lane = lane
-        # Sorted. No scope contains another scope.
+        # The keys and prefixes that the reader may see, in sorted order. A scope is
+        # left out if another scope already covers it.
         self._scopes: list[_Scope] = []
         for scope in sorted(
             _Scope(p.removesuffix("*"), prefix_of(p) is None) for p in patterns

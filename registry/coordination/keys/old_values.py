@@ -1,4 +1,4 @@
-"""Limits the memory that slow responses use by holding on to replaced values.
+"""Aborts slow responses that keep too many outdated values in memory.
 
 A large response shows the keys as of one moment, and keeps their values in memory until
 its client has read them. When a value is replaced or deleted, and a response in

@@ -22,14 +22,16 @@ from registry.state.keys.machine import KeysMachine
 from registry.state.keys.records import Pair
 from registry.state.keys.store import Store
 
-# The memory limit for all copies of trees, and for the responses rendered from them. An
-# outdated copy still counts while it is in use.
+# The memory limit for all copies of trees together, including the responses that were
+# rendered from them. A copy counts towards the limit as long as a reader uses it, even
+# if the tree has changed since.
 MAX_BYTES = 64 * MIB
-# New readers get a new copy of a tree once the old copy, together with its rendered
-# responses, has grown beyond this size.
+# A copy of a tree grows as the responses rendered from it are stored with it. Once it
+# exceeds this size, new readers no longer share it, and get a fresh copy instead.
 MAX_TREE_BYTES = MAX_BYTES // 4
-# A tree up to this size is never refused, and is copied without first yielding to the
-# event loop.
+# A tree counts as small if its copy takes at most this much memory. Reading a small
+# tree never fails with Overloaded, and the tree is copied at once, without first
+# yielding to the event loop.
 SMALL_BYTES = 256 * KIB
 # A copy of a tree takes about KEY_BYTES of memory per key, plus a fixed TREE_BYTES.
 KEY_BYTES, TREE_BYTES = 8, 4 * KIB
@@ -56,9 +58,10 @@ class Tree:
         self.renderings: dict[Hashable, Any] = {}
 
     def scan(self) -> Iterator[None]:
-        """Compute ``newest_at`` in steps.
+        """Compute ``newest_at`` in small steps, and yield after each step.
 
-        Tasks that call this at once share the work.
+        If several tasks scan this copy at the same time, they share the work: each step
+        is done by just one of them.
         """
         for position in self._highest:
             self.newest_at = max(self.newest_at, position)
@@ -72,7 +75,11 @@ def _highest(pairs: list[Pair]) -> Iterator[int]:
 
 
 class Trees:
-    """Invariant: the cache holds every tree that is in ``_shared`` or in use."""
+    """Hands out shared copies of key trees, and limits the memory that they use.
+
+    Invariant: ``_cache`` holds every copy that is in ``_shared``, or that a reader is
+    using.
+    """
 
     def __init__(self, keys: KeysMachine, lane: Lane) -> None:
         self._keys = keys
@@ -116,11 +123,11 @@ class Trees:
                 self.grow(tree, 0)
                 async for _ in self._lane.paced(tree.scan()):
                     pass
-        # If the tree changed during the scan, the store may have recorded deletions
-        # that are newer than this copy of the tree. In that case, return ``began_at``,
-        # the whole store's log position before the scan. ``began_at`` is at least the
-        # position of the copy's last change, and lower than the position of the first
-        # change that the copy lacks.
+        # If the tree changed during the scan, ``position`` could be too high: it could
+        # count deletions that happened after we made the copy. So in that case return
+        # ``began_at``, the log position of the whole store before the scan. That is a
+        # safe substitute: every change in the copy is at or before ``began_at``, and
+        # every change that the copy lacks is after it.
         return tree, began_at if tree.change.done() else self.position(tree)
 
     @contextmanager
@@ -136,13 +143,16 @@ class Trees:
                 self._retire(tree)
 
     def grow(self, tree: Tree, size_bytes: int) -> None:
-        """Account for bytes added to a tree that is in use. Raises Overloaded."""
+        """Record that a copy in use takes ``size_bytes`` more memory.
+
+        Raises Overloaded if the copy is large, and there is no room for it.
+        """
         tree.size_bytes += size_bytes
         self._cache.resize(tree, tree.size_bytes)
         if tree.size_bytes > MAX_TREE_BYTES:
             self._retire(tree)
-        # The cache may exceed its limit by the size of one unused tree, because it does
-        # not evict that tree.
+        # The cache never evicts its last unused copy, so it may exceed MAX_BYTES by the
+        # size of one copy. Allow for that before we call the cache full.
         is_full = self._cache.size > MAX_BYTES + MAX_TREE_BYTES
         if tree.size_bytes > SMALL_BYTES and (
             is_full or not self._cache.has_room_for(tree.size_bytes)

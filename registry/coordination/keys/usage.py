@@ -6,7 +6,11 @@ from registry.wire.cluster import KeyUsage
 
 
 class KeyMeter(KeysListener):
-    """Tracks the sessions that never expire, so that nothing must scan all sessions."""
+    """Reports how many keys, bytes and sessions the key-value store holds.
+
+    It keeps its own list of the sessions that never expire, so that they can be found
+    without scanning all sessions.
+    """
 
     def __init__(self, keys: KeysMachine) -> None:
         self._keys = keys

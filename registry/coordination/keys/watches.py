@@ -13,8 +13,9 @@ from sortedcontainers import SortedSet
 from registry.state.keys.machine import KeysListener, KeysMachine
 from registry.state.keys.store import common_prefix
 
-# How often to check that this replica is in contact with the leader. The check runs
-# only while a read is waiting that does not accept stale data.
+# How often to check that this replica is still in contact with the leader. The checks
+# start when a read that does not accept stale data begins to wait. They stop when no
+# read is waiting.
 CHECK_LEADER_EACH_S = 0.2
 
 
@@ -27,13 +28,18 @@ class Kind(Enum):
     ALL_SESSIONS = auto()
 
 
-# What a read watches: the kind, and the key, the prefix or the session id.
+# What a read watches, as a pair. The first item is the kind. Depending on the kind, the
+# second item is a key, the prefix of a tree, or a session id.
 Subject = tuple[Kind, str]
 ALL_SESSIONS: Subject = (Kind.ALL_SESSIONS, "")
 
 
 class KeyWatches(KeysListener):
-    """Invariant: ``_prefixes`` has the prefix of each tree in ``_changes``."""
+    """Tells blocking reads when the key, tree or session that they watch changes.
+
+    Invariant: for each tree that is watched in ``_changes``, ``_prefixes`` holds the
+    tree's prefix.
+    """
 
     def __init__(self, keys: KeysMachine, is_fresh: Callable[[], bool]) -> None:
         """``is_fresh()`` returns True if this replica has a leader and does not lag."""
@@ -44,9 +50,10 @@ class KeyWatches(KeysListener):
         keys.listen(self)
 
     def change(self, subject: Subject) -> asyncio.Future[None]:
-        """Return a future that is done when a subject may have changed.
+        """Return a future that is done when ``subject`` may have changed.
 
-        The future must have a single owner, which cancels it when no read is waiting.
+        All reads of one subject must share this future, through a single owner. That
+        owner must cancel the future when no read is waiting any more.
         """
         change = self._changes[subject] = asyncio.get_running_loop().create_future()
         change.add_done_callback(partial(self._forget, subject))
@@ -55,9 +62,10 @@ class KeyWatches(KeysListener):
         return change
 
     def wake_when_partitioned(self) -> None:
-        """Wake all waiting reads once, if this replica loses contact with the leader.
+        """Start checking that this replica is still in contact with the leader.
 
-        The reads then fail. This error is the only way for a lock holder to learn that
+        If it loses contact, all waiting reads are woken once, and then fail with an
+        error. For a client that holds a lock, that error is the only way to learn that
         its replica is partitioned.
         """
         if self._leader_check is None:

@@ -56,9 +56,10 @@ LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES = 512 * KIB, 32 * MIB
 # A write uses the queue for small writes if its data, plus ``TOUCHED_KEY_BYTES`` for
 # each key that it touches, is at most this size.
 SMALL_WRITE_BYTES = 16 * KIB
-# The queue adds COMMAND_BYTES to the size of each command, and TOUCHED_KEY_BYTES for
-# each key that the command touches through a tree or a session. Counting these extra
-# bytes limits how long a log entry takes to apply.
+# A queue counts each command as larger than its data. It adds COMMAND_BYTES for the
+# command itself, and TOUCHED_KEY_BYTES for each key that the command touches. That
+# includes all keys of a tree that it names, or of a session that it ends. The queue's
+# byte limit thus also limits how long a log entry takes to apply.
 COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
 # Give up deleting a large tree after this many partial deletions: other clients may
 # refill the tree as fast as it is deleted.
@@ -70,8 +71,9 @@ _LIMITS = {
     Code.TOO_MANY_KEY_BYTES: Limit.KEY_BYTES,
     Code.TOO_MANY_SESSIONS: Limit.SESSIONS,
 }
-# The user name under which deletions of trees and sessions are queued. No token or
-# address can have this name.
+# The queues track how much space each user takes up. Deletions of trees and sessions do
+# not count towards their client, but towards this made-up user. No real user (a token
+# or an address) can have this name.
 _REMOVALS = " removals"
 _LITTLE_MEMORY = "delete some, or give the replicas more memory"
 
@@ -250,8 +252,11 @@ class KeyWrites(KeysListener):
             limits, (thing, more_bytes) = self._keys.store.limits, self._growth(command)
             amount = 1 if limit is Limit.KEYS else max(1, more_bytes)
             if quotas.may_use_reserve(limit, user, thing, amount):
-                # The store allows extra space for locks, and any user can fill that
-                # space. So add the quota's reserve on top of that extra space.
+                # The store is full, but this user may use the reserve that is kept for
+                # clients that use little. So retry with a higher limit. The store has a
+                # second reserve for locks, which any user can fill. Raise the limit by
+                # both reserves, so that there is room even if the one for locks is
+                # full.
                 room_pct = with_reserve(command.room_pct) + limits.reserve_pct
                 command = replace(command, room_pct=room_pct)
                 code = await self._transact(command, deadline_s, user)
@@ -305,9 +310,10 @@ class _Queue:
     ) -> None:
         self._limit = under_way_bytes + waiting_bytes
         self._held: Holdings[object] = Holdings()
-        # Normally a write is refused because ``_held`` has reached ``_limit``. The
-        # WriteQueue has a higher limit, which is reached only if the queue still holds
-        # writes of clients that have disconnected.
+        # There are two limits. Normally ``propose`` refuses a write when the bytes in
+        # ``_held`` have reached ``_limit``. The WriteQueue's own limit is higher. It is
+        # reached only if the WriteQueue still holds writes of clients that have
+        # disconnected, which ``_held`` no longer counts.
         self._queue = WriteQueue(
             context.clock,
             context.proposals.has_leader,

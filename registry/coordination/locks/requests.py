@@ -46,12 +46,13 @@ from registry.state.locks.limits import MAX_TTL_S, elected_service
 from registry.support.names.addresses import host_port
 from registry.wire.locks import Lock
 
-# If a rollback has unlisted an instance, the instance waits this long before it tries
-# to become its service's leader. That gives the other candidates a head start.
+# When a version is rolled back, its instances are taken off the list. Such an instance
+# waits this long before it tries to become its service's leader, which gives the other
+# candidates a head start.
 HEAD_START_S = 0.5
 
-# Why the last holder lost a lock. In messages, each text follows "the lock" or "the
-# lead".
+# For each way in which a holder can lose a lock, the words that describe it in
+# messages. They complete a sentence that begins with "the lock" or "the lead".
 ENDS = {
     LockEnd.RELEASED: "was released",
     LockEnd.NOT_RENEWED: "was not renewed in time",
@@ -66,7 +67,8 @@ class Contender:
     """A client that wants or holds a lock, under an id of its own choice."""
 
     lock: str
-    # Never contains a slash.
+    # The id that the client has chosen. It never contains a slash, because ``owner``
+    # uses the slash as a separator.
     id: str
     # The name of the client's token. Empty if the cluster uses no tokens.
     client: str = ""
@@ -98,8 +100,9 @@ class Locks:
         has_leader = context.proposals.has_leader
         queue = WriteQueue(context.clock, has_leader, unit="requests for locks")
         self._queued = CommandGroups(context.proposals, queue)
-        # Has an event for each lock for which this replica is proposing a ``TakeLock``.
-        # Other requests for the same lock wait for that event.
+        # The locks for which this replica is proposing a ``TakeLock`` right now, by
+        # name. The event is set when the proposal ends. Other requests for the same
+        # lock wait until then.
         self._taking: dict[str, asyncio.Event] = {}
 
     def describe(self, name: str) -> Lock:
@@ -128,14 +131,17 @@ class Locks:
     ) -> Lock:
         """Take a lock, or renew it if the contender holds it already.
 
-        Fail if another client holds the lock.
+        Fails if another client holds the lock. ``permit`` is called before each
+        attempt. It raises an error if the contender has lost its permission while
+        waiting.
 
-        For an election, ``service_id`` is required, and ``permissions`` are those of
-        the client's token, as for a registration. In an election, ``holder`` may be
-        empty, and defaults to the instance's address. If ``address`` is given,
-        ``service_id`` must be registered at that address, because two processes may
-        share an id. ``permit`` is called before each attempt, and raises if the
-        contender has lost its permission while waiting.
+        If the lock is a service's election, these arguments apply:
+
+        - ``service_id`` is required. It identifies the instance that wants to lead.
+        - ``permissions`` are those of the client's token, as for a registration.
+        - ``holder`` may be empty, and then defaults to the instance's address.
+        - If ``address`` is given, ``service_id`` must be registered at that address. We
+          check this because two processes may use the same id.
         """
         name, clock, quotas = contender.lock, self._context.clock, self._context.quotas
         service = elected_service(name)
@@ -171,8 +177,9 @@ class Locks:
                     await asyncio.sleep(HEAD_START_S)
                     has_waited = True
                     continue
-                # Elections, and repeated requests for a lock that the contender holds,
-                # are allowed even if the memory is full.
+                # Only a new lock must pass the memory quota. An election, or a repeated
+                # request for a lock that this client holds already, is allowed even if
+                # the replica's memory is full.
                 adds = not service and self._held_by(contender) is None
                 with quotas.growing(user, thing, len(name)) if adds else nullcontext():
                     is_done = await self._propose_alone(
@@ -186,8 +193,9 @@ class Locks:
                 if obstacle is None:
                     raise NotListed(self._elsewhere(service_id, address))
                 raise self._refusal(obstacle, command)
-            # The lock may actually be free, because this replica may not yet have
-            # applied the log entry that released it.
+            # Do not refuse yet, because this replica's state may be outdated: the lock
+            # may have been released by a log entry that is not applied here yet. So
+            # catch up with the log, and try again.
             else:
                 await self._barriers.barrier(deadline_s)
             is_current = True
@@ -233,8 +241,9 @@ class Locks:
         try:
             _, failed = await answer
         except OutcomeUnknown as unknown:
-            # A retry is safe: each command names its contender or its fence, so it
-            # cannot affect a later holder.
+            # Tell the client that it may safely retry. Each command names the holder
+            # that it is meant for, by the contender's id or by the fence. So a repeated
+            # command cannot affect a later holder of the lock.
             unknown.retry_safe = True
             raise
         if (code := failed.get(place, Code.OK)) is None:
@@ -255,9 +264,9 @@ class Locks:
     def _obstacle(self, command: TakeLock, holder: str) -> Code | None:
         """Return why the lock cannot be taken now, or None if it can.
 
-        A request may have the contender id of the lock's owner, but a different
-        ``holder`` name. Such a request comes from another process, and does not count
-        as a retry.
+        A request with the same contender id as the lock's current holder is normally a
+        retry by that holder. But if it gives a different ``holder`` name, it comes from
+        another process that uses the same id, and is refused.
         """
         held = self._locks.store.sessions.get(command.session_id)
         is_own = held is not None and held.terms.owner == command.terms.owner

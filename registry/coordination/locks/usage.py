@@ -54,8 +54,9 @@ class LockMeter:
 
     def _note(self, held: Session, end: LockEnd | None, when: When) -> None:
         view = self._context.view()
-        # Skip log entries from before this replica's start. In a cluster of one, the
-        # replica is already the leader while it replays its log at startup.
+        # Only the leader counts a change, and only if the change happened after this
+        # replica started. The second test is needed in a cluster of one: there the
+        # replica is already the leader while it replays its old log entries at startup.
         if view.leader != view.node_id or when.at_ms < self._started_ms:
             return
         fields: dict[str, object] = {

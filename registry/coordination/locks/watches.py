@@ -1,9 +1,11 @@
 """Wakes the clients that wait for locks, and tracks when each lock last changed.
 
-The store knows the log position of a lock's last change only while the lock is held. So
-this module tracks that position for free and delayed locks. Otherwise a blocking read
-of such a lock would have to use the position of the whole store, and would return
-whenever any other lock changes.
+A blocking read of a lock needs the log position of that lock's last change. The store
+knows that position only while the lock is held. So this module remembers it for the
+other locks: those that are free, and those that are "delayed", which cannot be taken
+until their former holder has certainly stopped. Otherwise a blocking read of such a
+lock would have to use the position of the whole store, and would return whenever any
+other lock changes.
 """
 
 from collections import OrderedDict

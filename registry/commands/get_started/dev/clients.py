@@ -82,7 +82,10 @@ class ClientSetup:
 
 
 def _folder_of_command() -> Path | None:
-    """Return the folder of `registry`, which another terminal's PATH may lack."""
+    """Return the folder that holds the `registry` executable, or None.
+
+    The user may open another terminal whose PATH lacks this folder.
+    """
     folders = (Path(sys.argv[0]).absolute().parent, Path(sysconfig.get_path("scripts")))
     return next((one for one in folders if shutil.which("registry", path=one)), None)
 

@@ -53,10 +53,13 @@ LOG_TAIL_BYTES = 64 * 1024
 class DevDirectory:
     """The data folder, with a subfolder ``ID/`` and a log ``ID.log`` for each replica.
 
-    `--fresh` deletes data. So we accept only a folder that is empty or has our marker
-    file, and we remove only the files that we create. A lock keeps a second `registry
-    dev` from using the same data. The demo deletes the catalog in its folder. So the
-    demo has a different marker file, and refuses the folder of a plain `registry dev`.
+    `--fresh` deletes data, so these rules protect the user's files:
+
+    - We accept only a folder that is empty, or that has our marker file.
+    - We remove only the files that we create.
+    - We lock the folder, so that a second `registry dev` cannot use the same data.
+    - The demo deletes the catalog in its folder. It therefore has a marker file of its
+      own, and refuses the folder of a plain `registry dev`.
     """
 
     def __init__(
@@ -276,7 +279,11 @@ def _safe_path(python_path: str) -> str:
 
 
 def unused_settings(environ: Mapping[str, str]) -> list[str]:
-    """Return our environment's replica settings that child processes do not inherit."""
+    """Return the variables in ``environ`` that the local cluster ignores.
+
+    These are the SERVICE_REGISTRY_* settings of a replica that the user has set, but
+    that we do not pass on to the child processes.
+    """
     return sorted(
         name
         for name, setting in BY_ENV.items()
@@ -342,8 +349,9 @@ class DevCluster:
         self._directory = directory
         self._command = command or serve_command()
         self._children: dict[str, subprocess.Popen[bytes]] = {}
-        # The pipe by which the child processes notice our exit. They get only
-        # ``_watched``, the read end.
+        # The two ends of a pipe that tells the child processes when we have exited. The
+        # children get only the read end, ``_watched``. We keep the write end,
+        # ``_lifeline``, which closes when we exit.
         self._watched = self._lifeline = -1
 
     def __enter__(self) -> DevCluster:
@@ -419,7 +427,11 @@ class DevCluster:
         return MemberState(member, child.pid, exit_code, status)
 
     def _leader_last(self) -> list[DevReplica]:
-        """Put the leader last, so that a shutdown changes the leader at most once."""
+        """Return the replicas in the order in which to stop them.
+
+        The leader comes last, so that the leader changes at most once during the
+        shutdown.
+        """
         running = [m for m in self.members if m.node_id in self._children]
         leaders = {
             member.node_id

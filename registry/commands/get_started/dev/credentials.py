@@ -89,7 +89,8 @@ class Credentials:
         if not token.startswith(TOKEN_PREFIX):
             token, _ = token_file.mint()
             _write_private(self.token_file, f"{token}\n")
-        # Unless some entry has `backup`, nothing can be written to the key-value store.
+        # Give the token the permission `backup`, too. The replicas refuse writes to the
+        # key-value store as long as no token has that permission.
         entry = token_file.entry(TOKEN_NAME, {}, admin=True, backup=True)
         digest = token_file.digest_of(token).hex()
         _write_private(self.tokens / f"{TOKEN_NAME}.toml", entry % digest)

@@ -46,10 +46,11 @@ class DevView:
     secure: ClientSetup | None = None
 
     def screen(self, width: int, height: int) -> RenderableType:
-        """Draw the cluster, and commands to copy.
+        """Draw the state of the cluster, and example commands to copy.
 
-        If the screen is too tall, the terminal cuts off its bottom, where the commands
-        are. So the logs of exited replicas get only the lines that are left over.
+        The commands are at the bottom, which the terminal cuts off if we draw too many
+        lines. To keep them visible, the logs of exited replicas get only the lines that
+        are left over.
         """
         above: list[RenderableType] = [
             Text("service-registry, a local cluster of three", style="bold"),

@@ -28,8 +28,9 @@ MOVED = {
     "docs/tokens.md": "docs/reference/tokens.md",
 }
 
-# Maps headings from earlier releases to the place where their subject is now. On the
-# left side, too, each page has its current path.
+# Maps each section of an earlier release's manual to the place that covers its subject
+# now. Each dict key is a page's current path plus the former heading, even if the page
+# had another path back then.
 MOVED_SECTIONS = {
     "CHANGELOG.md#060-not-released": "CHANGELOG.md#060-2027-01-04",
     "docs/getting-started/concepts.md#what-else-it-does": "docs/index.md",

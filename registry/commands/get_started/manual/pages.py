@@ -19,14 +19,15 @@ from registry.commands.get_started.manual.moved import (
 )
 
 CONTENTS = "docs/index.md"
-# This page of the manual only links to the pages to which its sections have moved. It
-# must exist as a file, because the alert rules of older releases link to it, and people
-# open those links in a browser.
+# All sections of this page have moved to other pages, so it now holds only links to
+# them. The file must still exist: the alert rules of older releases link to it, and
+# people open those links in a browser.
 REDIRECT = "docs/operations.md"
 CHANGELOG = "CHANGELOG.md"
 # The page with the upgrade steps of the versions that the changelog no longer lists.
 OLDER_VERSIONS = "docs/operations/older-versions.md"
-# Matches the versions of OLDER_VERSIONS in an anchor. An anchor writes 0.5.0 as "050".
+# Matches an anchor that names one of the versions 0.1.0 to 0.5.0, which are on the page
+# OLDER_VERSIONS. Anchors have no dots, so 0.5.0 appears as "050".
 _OLDER_VERSION = re.compile(r"\b0[1-5]0\b")
 # Matches a Markdown link or image. The first group is its text, and the second group is
 # its target.

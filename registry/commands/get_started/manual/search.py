@@ -27,8 +27,9 @@ PART_WEIGHTS = {
     "older-versions": 0.5,
     "/reference/": 0.85,
 }
-# If a section of the usual length mentions a word this many times, the section earns
-# half of that word's score. The ranking function BM25 calls this number k1.
+# The more often a section mentions a word, the closer it gets to the full score for
+# that word. A section of the usual length gets half of the full score with this many
+# mentions. The ranking function BM25 calls this number k1.
 HALF_SCORE_MENTIONS = 1.2
 USUAL_LENGTH_WORDS = 100
 VAGUE_WORD_WEIGHT = 0.3

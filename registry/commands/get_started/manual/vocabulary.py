@@ -10,7 +10,9 @@ FILLERS = frozenset(
         it me my of on or our s the them to we what when why with""",
     )
 )
-# These words say little about a question's topic, even if the manual seldom uses them.
+# The search gives these words a low weight, because they say little about a question's
+# topic. Otherwise those that are rare in the manual would count a lot, as rare words
+# usually do.
 VAGUE_WORDS = frozenset(
     re.findall(
         r"\w+",

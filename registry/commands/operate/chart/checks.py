@@ -18,13 +18,13 @@ REFUSE_AFTER_S = 40.0
 # admit a new pod, such as this job's.
 SILENT_FOR_S = 15.0
 PAUSE_S = 1.0
-# This job ignores the configuration errors that begin with one of these texts. These
-# errors are about files, and the job does not have the replicas' files. Helm's values
-# do not even name all of the replicas' files, because a webhook such as Vault's may add
-# some.
+# ``check_settings`` ignores the configuration errors that begin with one of these
+# texts. These errors are about files, and the Kubernetes job that runs this code does
+# not have the replicas' files. Some of those files may not even appear in Helm's
+# values, because a webhook, such as Vault's, can add files to the replicas' pods.
 FILE_ERRORS = ("hana.password_file (",)
-# The errors that this job ignores if the replicas get settings from secrets or volumes
-# that the job lacks.
+# The replicas may get some settings from secrets or volumes that this job does not
+# have. In that case, ``check_settings`` ignores this longer list of errors.
 MISSING_SOURCE_ERRORS = (*FILE_ERRORS, "HANA_ODATA_URL is given")
 
 
@@ -66,11 +66,14 @@ def check_pods(change: Change) -> Survey:
 def harm_of(change: Change, pods: Survey) -> str:
     """Say why the change must be refused, or return "" if it is safe.
 
-    A StatefulSet replaces its pods from the highest number down, and waits for each new
-    pod. It does not check whether the pods with lower numbers are ready. So a replica
-    that is down makes the change unsafe only if a ready pod with a higher number will
-    be stopped. Because we refuse only that case, an upgrade can still repair a pod that
-    the previous upgrade broke.
+    The danger is to stop one replica while another is down. A StatefulSet replaces its
+    pods one by one, from the highest number down, and waits for each new pod. But it
+    does not check the pods with lower numbers. For example, it would stop pod 2 while
+    pod 0 is down.
+
+    So we refuse a change if it would stop a ready pod while a pod with a lower number
+    is down. We allow it if the pod that is down has the higher number, so that an
+    upgrade can still repair a pod that the previous upgrade broke.
     """
     if (pods.total or 0) > change.pods and not change.is_count_given:
         return (
@@ -83,8 +86,9 @@ def harm_of(change: Change, pods: Survey) -> str:
         for pod in pods.ready
         if pods.is_replaced or pod.number >= change.pods
     ]
-    # If no pod's replica has a leader, count all ready pods as working. Writes are
-    # failing already, and the upgrade may fix that.
+    # Normally a pod counts as working only if its replica is in contact with a leader.
+    # If no replica is, count all ready pods as working. In that case writes are failing
+    # already, and the upgrade may be the fix.
     working = [pod for pod in pods.ready if pod.hears_leader] or pods.ready
     up, last = {pod.number for pod in working}, max(stopped, default=0)
     down = [name for n, name in enumerate(change.pod_names[:last]) if n not in up]

@@ -66,9 +66,9 @@ LABEL = "service-registry/secret-of"
     is_flag=True,
     help="Instead, finish an upgrade: leave the clients to the read replicas.",
 )
-# These flags do nothing in this version, but an older image rejects them and fails. The
-# chart passes them so that an older image stops an upgrade that it could not carry out
-# safely.
+# These two flags do nothing in this version. They are a guard against older container
+# images: the chart passes them for upgrades that an older image could not carry out
+# safely. Such an image does not know the flags and fails, which stops the upgrade.
 @click.option("--remove-members", is_flag=True, hidden=True, expose_value=False)
 @click.option("--read-replicas", is_flag=True, hidden=True, expose_value=False)
 def chart_setup(

@@ -44,10 +44,14 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
         return
     voters = [one for one in cluster.members if one.votes]
     running = [one.node_id for one in voters if connection_to(one) is True]
-    # A removed replica refuses writes, but the Kubernetes Service would still route
-    # clients to it. So first delete the replica's pod, and then remove the member. Do
-    # not delete the pod first if the replica's vote may be needed for a majority. The
-    # StatefulSet creates a deleted pod again, but the new pod will not become ready.
+    # Once a replica is removed from the members, it refuses writes. But the Kubernetes
+    # Service would still send clients to it. So first delete the replica's pod, and
+    # then remove the member. (The StatefulSet creates the pod again, but the new pod
+    # will not become ready.)
+    #
+    # This order is safe only if all the voters that stay are running. Otherwise the
+    # leaving replica's vote may be needed for a majority, so we do not delete its pod
+    # first.
     may_stop = all(one.node_id in running for one in voters if one.node_id in wanted)
     leaving = [name for name in running if name not in wanted and may_stop]
     _set(pods, cluster.node_id, [*wanted, *leaving])
@@ -59,9 +63,9 @@ def set_members(change: Change, found: Survey, own: Pod) -> None:
 def _cluster(change: Change, found: Survey, pods: Pods) -> Cluster | None:
     """Get the cluster's status from a pod that will remain after the change.
 
-    If no such pod has a replica that has caught up, there are two outcomes. Raise
-    CommandFailed if some pod is ready and the number of pods would change. Otherwise
-    return None.
+    Only the status of a replica that has caught up counts. If none of these pods has
+    such a replica, return None. But raise CommandFailed instead if some pod is ready
+    and the number of pods would change.
     """
     hearing = {f"{change.name}-{pod.number}" for pod in found.ready if pod.hears_leader}
     reason = "no replica has caught up"

@@ -25,16 +25,18 @@ READY_WITHIN_S = 240.0
 
 
 def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
-    """Refuse to replace the members' pods while only members serve the clients.
+    """Refuse an upgrade that both adds read replicas and restarts the members.
 
-    A member's new pod lacks the label SERVES. So if the read replicas failed to start,
-    no pod would serve the clients.
+    Until the read replicas are ready, clients reach the members through the label
+    SERVES on the members' pods. A restarted member gets a new pod, which lacks that
+    label. So if the read replicas then failed to start, no pod would serve the clients.
     """
     if change.is_forced or not found.is_replaced:
         return
     ready = _available(change, own)
-    # Allow the upgrade if neither members nor read replicas serve clients now. It can
-    # do no harm then, and it may be the fix.
+    # Refuse if the members serve the clients now. That is the case if there are no read
+    # replicas yet, or if none is ready and the members have the label. If no pod at all
+    # serves the clients, allow the upgrade: it can do no harm, and it may be the fix.
     if ready is None or (ready == 0 and _is_labelled(change, own)):
         raise CommandFailed(
             "this upgrade would add read replicas while it restarts the other replicas,"
@@ -44,12 +46,14 @@ def check_read_replicas(change: Change, found: Survey, own: Pod) -> None:
 
 
 def let_members_serve(change: Change, own: Pod) -> None:
-    """Give the members the label SERVES, so that they serve clients.
+    """Give the members' pods the label SERVES, so that they serve clients.
 
-    This is skipped if read replicas serve both now and after the change. If the change
-    removes the read replicas, the label is still added. It is needed then, because a
-    `helm rollback` would make the Services select that label again, and would run no
-    job that could add it.
+    This does nothing if read replicas serve the clients now, and will also do so after
+    the change.
+
+    The label is added even if the change removes the read replicas. That prepares for a
+    `helm rollback`, which would make the Kubernetes Services select pods by this label
+    again. A rollback runs no job, so nothing could add the label at that point.
     """
     if not (change.read_replicas and _available(change, own)):
         _label(change, own, "true")

@@ -26,14 +26,19 @@ def ensure(
 def new_token(name: str, *, is_admin: bool) -> dict[str, bytes]:
     """Return the files of a secret: a new token, and its entry for the tokens file."""
     token, digest = token_file.mint()
-    # Always grant `backup`, rather than rely on `discover = ["*"]`. A token with
-    # `discover = ["*"]` may save snapshots only as long as no entry has `backup`.
+    # Always grant the permission `backup` explicitly. A token with `discover = ["*"]`
+    # may also save snapshots, but we cannot rely on that: it loses this right as soon
+    # as any entry of the tokens file has `backup`.
     entry = token_file.entry(name, {}, admin=is_admin, backup=True)
     return {"token": token.encode(), "tokens.toml": (entry % digest).encode()}
 
 
 def ensure_read_key(secrets: Secrets, name: str, source: str) -> None:
-    """Derive the read replicas' key from the Raft key in the secret ``source``."""
+    """Create the secret ``name`` with the read replicas' key, if it is missing.
+
+    That key is derived from the Raft key, which is in the secret ``source``. Raises
+    CommandFailed if the existing secret does not match the Raft key.
+    """
     # Imported here, as `registry --help` loads every command.
     from cluster.errors import ConfigError
     from cluster.transport.keys import read_keys_text

@@ -42,10 +42,11 @@ class Survey(NamedTuple):
 
     @property
     def is_replaced(self) -> bool:
-        """True if the change replaces the ready pods.
+        """True if the change would replace the ready pods with new ones.
 
-        The result is False if a pod already has the change's revision. In that case,
-        the change is a rollback, or the rollout of the change has already begun.
+        A revision is a hash of the pod template. The result is False if some ready pod
+        already has the revision that the change asks for. In that case, either the
+        change is a rollback, or its rollout has already begun.
         """
         return bool(self.ready) and not any(pod.has_revision for pod in self.ready)
 

@@ -26,7 +26,10 @@ def systemd() -> None:
 
 @contextmanager
 def _host() -> Iterator[Host]:
-    """Yield the machine, and turn operating system errors into messages."""
+    """Yield the ``Host`` object through which a command changes this machine.
+
+    An OSError about a file becomes a CommandFailed that names the file.
+    """
     try:
         yield click.get_current_context().find_object(Host) or Host.local()
     except OSError as error:

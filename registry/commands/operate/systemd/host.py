@@ -126,7 +126,10 @@ class Host:
                 raise CommandFailed(f"{unit} is masked: run `systemctl unmask {unit}`")
 
     def require_usable_program(self, account: Account | None) -> None:
-        """Raise CommandFailed unless a unit of this user could run the program."""
+        """Check that a systemd unit could run our program as the user ``account``.
+
+        Raises CommandFailed if it could not.
+        """
         if not re.fullmatch(r"[\w./+@-]+", str(self.program)):
             problem = f"the path {self.program} has blanks or special characters"
             raise CommandFailed(problem).with_hint(REINSTALL)
@@ -169,8 +172,8 @@ class Host:
     def packaged(self, name: str) -> bytes:
         """Return a unit file or the wrapper script, with our program's path in it."""
         text = (FILES / name).read_text().replace(PROGRAM_IN_FILES, str(self.program))
-        # Drop the Documentation= lines: they point into a checkout, which may not be
-        # here.
+        # Remove the Documentation= lines. They point to files in a checkout of our
+        # repository, and this machine may have no such checkout.
         return re.sub(r"(?m)^Documentation=.*\n", "", text).encode()
 
     def install_units(self, *names: str) -> None:
@@ -220,7 +223,11 @@ def read_settings(path: Path) -> str:
 
 
 def write_settings(path: Path, text: str) -> None:
-    """Write a settings file, keeping its owner and mode: it may hold a password."""
+    """Write a settings file.
+
+    An existing file keeps its owner and mode, because these may protect a password in
+    the file.
+    """
     mode = 0o644
     owner: Account | None = None
     if path.exists():

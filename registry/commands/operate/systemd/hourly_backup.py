@@ -33,7 +33,8 @@ def install(
 ) -> None:
     """Install the backup units. If a test snapshot fails, the old settings stay."""
     host.require_systemd(SERVICE, TIMER)
-    # The service runs as root, but without the capability to read every file.
+    # The backup's systemd service runs as root, but without root's usual capability to
+    # read every file. So check the file permissions as for any other user.
     host.require_usable_program(Account(os.geteuid(), os.getegid()))
     # Do not install the CA as ca.pem: a replica on this machine uses that file to
     # verify its peers.

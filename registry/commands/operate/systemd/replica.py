@@ -34,9 +34,10 @@ WRAPPER = "usr/local/bin/registry"
 NODE_ID, PEERS = "SERVICE_REGISTRY_NODE_ID", "SERVICE_REGISTRY_PEERS"
 READ_REPLICA = "SERVICE_REGISTRY_READ_REPLICA"
 START_S = 60
-# How long a replica must stay up to count as started. A replica sends its first status
-# to systemd before it reads its disk, and that read may still fail. The replica's
-# second status comes 5 s later.
+# How long a replica must stay up to count as started. Its first status message to
+# systemd is not enough: the replica sends that message before it reads its disk, and
+# the read may still fail. So we wait a little longer than the 5 s until its second
+# status message.
 STEADY_S = 6
 POLLS_PER_S = 2
 # Each row describes one credential file: its setting, its name in the --credentials
@@ -134,7 +135,11 @@ def _require_members(changes: Mapping[str, str]) -> None:
 
 
 def _check_wrapper(host: Host) -> None:
-    """Refuse to overwrite anything but an old wrapper or a symlink to our program."""
+    """Raise CommandFailed if we may not install the wrapper script.
+
+    The wrapper is /usr/local/bin/registry, a script that calls our program. It may
+    overwrite an older wrapper or a symlink to our program, but no other file.
+    """
     path = host.root / WRAPPER
     if path in (host.program, host.program.resolve()):
         problem = f"the program is {path}, where a script that calls it must go"
@@ -236,8 +241,8 @@ def _steady_status(host: Host) -> str:
         good_polls = good_polls + 1 if state.is_active and state.status else 0
         if good_polls > STEADY_S * POLLS_PER_S:
             return state.status
-        # Tolerate one restart, because the process that exited first may still have
-        # been running with the old settings.
+        # Give up at the second restart, not at the first. The first restart may have
+        # ended a process that was still running with the old settings.
         if state.restarts >= before + 2:
             problem = "the replica is installed, but fails; systemd keeps trying"
             raise host.failure_of(UNIT, problem)

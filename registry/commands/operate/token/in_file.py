@@ -26,8 +26,9 @@ NO_BACKUP = (
     "No key can be written while no entry has `backup`; `admin` does not count. See"
     " docs/operations/backups.md#the-token-for-backups"
 )
-# Matches the start of the parser's error message about a mistake in a new entry of the
-# tokens file.
+# If a new entry is invalid, the parser of tokens files reports which field is wrong or
+# missing. This pattern matches the start of that error message, and captures the
+# field's name.
 _IN_ENTRY = re.compile(
     r"line \d+: token 1 \(.*?\) (?:has (\w+) = |needs a (name|per_second) )"
 )
@@ -76,7 +77,11 @@ def create(
 
 
 def _of_option(mistake: str, name: str) -> str:
-    """Reword a file parser's error so that it names the option that the user typed."""
+    """Reword an error about a new entry, so that it names a command-line option.
+
+    ``mistake`` comes from the parser of tokens files, and names a field of the file.
+    But the user has typed an option, not that field.
+    """
     if '"' in name or "\\" in name:
         return "--name may have no double quote and no backslash"
     if found := _IN_ENTRY.match(mistake):
@@ -93,7 +98,10 @@ def _is_given(tokens: Tokens, permission: Permission) -> bool:
 
 
 def _snapshot_readers(tokens: Tokens) -> str:
-    """Name the tokens that may save snapshots only because of `discover = ["*"]`."""
+    """List the tokens that may save snapshots without the permission `backup`.
+
+    These tokens get that right only from their permission `discover = ["*"]`.
+    """
     grants = (g for g in tokens.grants if g.backs_up_by_discover)
     return listed(list(dict.fromkeys(grant.name for grant in grants)), MAX_NAMED)
 
@@ -141,8 +149,8 @@ def list_tokens(tokens_file: Path) -> None:
         kind = "group " if entry.kind == "group" else ""
         known.append((entry.grant, f"{entry.issuer}: {kind}{' '.join(entry.patterns)}"))
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
-    # Scripts parse the columns above. So add a column for another permission only if
-    # the tokens file uses that permission.
+    # Scripts parse the columns above, so keep the table unchanged where we can. Add a
+    # column for another permission only if the tokens file uses that permission.
     further = [*PER_KEY] if _is_given(found, Permission.READ_KEYS) else []
     further += [
         permission
@@ -168,7 +176,10 @@ def _row(
 
 
 def remove(tokens_file: Path, name: str, *, keep_newest: bool) -> None:
-    """Remove the entries of a name from the file."""
+    """Remove the tokens called ``name`` from the tokens file.
+
+    With ``keep_newest``, the last token of that name stays.
+    """
     try:
         texts, former = token_file.read_files(tokens_file)
         files = [file for file in texts if name in token_file.names_in(texts[file])]

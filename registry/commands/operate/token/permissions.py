@@ -12,7 +12,8 @@ from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Permission
 from registry.support.names.prefix_patterns import prefix_of
 from registry.support.parsing.text_files import toml_texts
 
-# Maps each option's field name to the value that removes the option's permission.
+# For each permission, and for the rate limit: the value that means "none". To remove a
+# permission from a token, we set its field to this value.
 CLEARED: dict[str, object] = {
     **dict.fromkeys((*PER_NAME, *PER_KEY), ()),
     Permission.BACKUP: False,
@@ -74,7 +75,10 @@ _OPTIONS = (
 
 
 def permissions_options[F: Callable[..., object]](command: F) -> F:
-    """Add an option for each field of ``CLEARED``."""
+    """Add the options for a token's permissions and rate limit to a command.
+
+    There is one option for each field of ``CLEARED``.
+    """
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
@@ -121,7 +125,10 @@ def patterns_of(given: Mapping[str, Sequence[str]]) -> dict[Permission, Sequence
 
 
 def note_single_keys(given: Mapping[str, Sequence[str]]) -> None:
-    """Warn of key patterns without a star: their author often means a folder."""
+    """Print a note for a key pattern that has no star.
+
+    Such a pattern matches a single key, but the user often means all keys in a folder.
+    """
     keys = dict.fromkeys(key for permission in PER_KEY for key in given[permission])
     for key in keys:
         if prefix_of(key) is None and (folder := f"{key}/{EVERY}") not in keys:

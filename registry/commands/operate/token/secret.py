@@ -38,10 +38,12 @@ def print_secret(text: str, remedy: str) -> None:
 def warns_of_emptied_file[F: Callable[..., object]](command: F) -> F:
     """Make each error of the command say whether the new secret was printed.
 
-    The user may have redirected stdout to the token's file, which empties that file.
-    Even so, we never print a secret that the cluster has not confirmed. An empty file
-    is the smaller harm: a running client keeps its old token while the file is empty,
-    but it would switch to an invalid token if the file contained one.
+    The user may have redirected stdout to the token's file with `>`. The shell empties
+    that file at once, so it stays empty if the command fails before it prints.
+
+    We accept that, and never print a secret that the cluster has not confirmed. An
+    empty file does less harm than a wrong secret: a running client keeps its old token
+    while the file is empty, but it would switch to an invalid token in the file.
     """
 
     @wraps(command)

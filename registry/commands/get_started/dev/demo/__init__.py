@@ -1,4 +1,4 @@
-"""`registry dev --demo`: a small shop of real processes, which key presses break.
+"""`registry dev --demo`: a small shop of real processes. Press keys to break it.
 
     registry dev --+-- three replicas
                    +-- launcher --+-- each instance of the shop

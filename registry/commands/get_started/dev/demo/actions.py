@@ -270,7 +270,11 @@ class Demo:
         return [one for one in every if self._is_running(one)]
 
     def _is_releasing(self) -> bool:
-        """True during a release, or if the bad version runs but is not listed yet."""
+        """True if a canary release of the bad version is in progress.
+
+        That includes the time in which the bad version's instance runs, but is not
+        listed yet.
+        """
         if self._release is not None:
             return True
         bad = self._bad
@@ -325,7 +329,11 @@ def outcome_in(output: str) -> str:
 def _until(
     condition: Callable[[], bool], within_s: float = WAIT_S
 ) -> Generator[None, None, bool]:
-    """Check the condition after each poll. Return False on timeout."""
+    """Wait until ``condition()`` is true. Return False after ``within_s`` seconds.
+
+    An action uses this with ``yield from``. The main loop resumes the action after each
+    poll of the cluster, and the condition is then checked again.
+    """
     deadline_s = time.monotonic() + within_s
     while not condition():
         if time.monotonic() > deadline_s:

@@ -57,9 +57,10 @@ class Keyboard:
             return False
 
     def _end_line_editing(self) -> None:
-        """Turn line editing off.
+        """Turn off the terminal's line editing, so that each key arrives at once.
 
-        Called before each read, as ctrl-Z resets the modes.
+        We call this before each read, because suspending the demo with ctrl-Z resets
+        the terminal's settings.
         """
         if not self._is_terminal:
             return

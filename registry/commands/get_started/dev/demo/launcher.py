@@ -42,8 +42,8 @@ class Launcher:
     def execute(self, order: Order) -> Running:
         """Start, stop and kill programs as ``order`` says.
 
-        It is safe to send signals to stored pids, as a pid is not reused until we reap
-        it.
+        A signal to a pid in ``_pids`` cannot hit an unrelated process. Even if our
+        child has exited, the system does not reuse its pid until we call ``waitpid``.
         """
         self._hangs[0] = order.hangs
         for name in order.stop:

@@ -137,7 +137,11 @@ def instances(hosts: tuple[str, ...]) -> list[DemoInstance]:
 
 
 def bad_instance(hosts: tuple[str, ...], attempt: int) -> DemoInstance:
-    """Make a bad instance. Each attempt gets a new version, for a fresh verdict."""
+    """Return an instance of the bad version, which fails some of its calls.
+
+    ``attempt`` numbers the releases of a bad version. Each release gets a new version
+    number, so that the registry judges it afresh.
+    """
     version = f"1.5.{attempt}"
     return DemoInstance(
         WITH_BAD_VERSION, version, hosts[0], ZONES[0], BAD_FAILURE_RATIO

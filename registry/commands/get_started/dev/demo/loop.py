@@ -55,9 +55,10 @@ def show_demo(
 def _moments(
     demo: Demo, processes: Processes, keyboard: Keyboard, stop: threading.Event
 ) -> Iterator[Moment]:
-    """Yield the state after each poll.
+    """Poll the cluster in a loop, and yield the demo's state after each poll.
 
-    Key presses are queued until the shop is open. Then one is handled after each poll.
+    Key presses wait in a queue until the shop has started. From then on, one key press
+    is handled after each poll.
     """
     calls, keys = RecentCalls(), deque[str]()
     actions: list[Action] = [demo.open()]

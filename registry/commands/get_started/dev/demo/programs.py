@@ -75,8 +75,10 @@ class _Server:
         self._hangs = hangs
         self._services = services
         self.is_follower = instance.service == ELECTING
-        # Failures are spread evenly. Random failures would sometimes come in a burst,
-        # and open the breaker before the canary has a verdict.
+        # An instance of the bad version fails calls at regular intervals: each call
+        # adds ``failure_ratio`` to this sum, and fails if the sum reaches 1. Random
+        # failures would sometimes come in a burst. The breaker would then eject the
+        # instance before the registry has a verdict on the canary.
         self._failures_due = 0.0
 
     async def answer(self, request: web.BaseRequest) -> web.Response:

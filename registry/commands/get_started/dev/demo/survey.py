@@ -41,9 +41,11 @@ class Survey:
     """The shop at one moment. It is empty if the registry has not responded."""
 
     rows: Mapping[str, Row] = field(default_factory=dict)
-    # The host of the instance that leads ``ELECTING``; empty if none does.
+    # The host of the elected leader of the service "ledger" (``ELECTING``). Empty if
+    # that service has no leader.
     leading_host: str = ""
-    # The listed versions of ``WITH_BAD_VERSION``.
+    # The versions of the listed instances of "catalog" (``WITH_BAD_VERSION``), the
+    # service that gets the bad version.
     versions: frozenset[str] = frozenset()
 
     def row(self, service: str) -> Row:

@@ -32,7 +32,8 @@ from registry.commands.printing.output import plain
 TITLE = "service-registry, a demo shop on three replicas   "
 RECENT_S = 5
 MEANINGS = {key: one.meaning for key, one in KEYS.items()} | {QUIT: "quit"}
-# The keyboard keys in the on-screen legend. Each string is one column.
+# The layout of the legend that explains the keyboard shortcuts. Each string is one
+# column of the legend, and each letter is one shortcut.
 KEY_COLUMNS = ("ihs", "le", "br")
 
 
@@ -92,8 +93,8 @@ class DemoView:
     now: Moment
     before: Moment
     setup: ClientSetup
-    # A file with the shell commands that export ``setup``, as those commands do not fit
-    # on the screen.
+    # A file with the shell commands that set a client's environment variables
+    # (``setup``). The commands are in a file because they do not fit on the screen.
     settings_file: Path
     log_tail: LogTail
 
@@ -112,7 +113,8 @@ class DemoView:
             [Text(plain(event), "bold"), Text(advice, "cyan")],
             self._access_lines(width),
         ]
-        # The cursor needs a line, too.
+        # Count the lines that are left for blank lines between the sections. Subtract 1
+        # for the line that holds the cursor.
         spare = height - 1 - sum(height_of(Group(*one), width) for one in sections)
         lines: list[Text] = []
         for later, section in zip(range(len(sections))[::-1], sections, strict=True):
