@@ -151,6 +151,7 @@ class Replica:
             lag_s=node.nearness.lag_s,
             backlog_bytes=self._config.limits.trailing_bytes,
             has_tokens=self._config.has_tokens,
+            first_number=node.request_base,
         )
         await self._surroundings.links.start(self._feed)
         node.start()

@@ -147,7 +147,8 @@ class RaftNode:
             offer_snapshot=self._offer_snapshot,
             is_receiving=self.sender.is_receiving,
         )
-        request_base = surroundings.random.getrandbits(40) << 20
+        # Where the numbers of our requests start. It differs after each restart.
+        self.request_base = request_base = surroundings.random.getrandbits(40) << 20
         self.transport = RaftTransport(
             self.journal,
             self.outbox,

@@ -133,6 +133,7 @@ class Feed:
         lag_s: Callable[[], float | None],
         backlog_bytes: int,
         has_tokens: bool,
+        first_number: int,
     ) -> None:
         self._member, self._ledger, self._raft = member, ledger, raft
         self._surroundings = surroundings
@@ -153,7 +154,7 @@ class Feed:
         # (see PACE_S).
         self._released: tuple[float, str] = (0.0, "")
         self._questions = Questions(
-            "", self._send, first_number=0, report=surroundings.report
+            "", self._send, first_number=first_number, report=surroundings.report
         )
         own = {messages.CALL: self._call, messages.RELAY: self._relay}
         self._questions.handlers = ChainMap(own, handlers)  # type: ignore[arg-type]

@@ -92,7 +92,10 @@ class Reader:
         self._incarnation = surroundings.random.getrandbits(48)
         self._handlers: dict[str, Handler] = {}
         self._questions = Questions(
-            config.node_id, self._send, first_number=0, report=surroundings.report
+            config.node_id,
+            self._send,
+            first_number=self._incarnation,
+            report=surroundings.report,
         )
         self._questions.handlers = self._handlers
         self._sources: dict[str, Source] = {}

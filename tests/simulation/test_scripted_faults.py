@@ -13,6 +13,7 @@ import pytest
 import structlog
 
 from cluster.raft import library
+from cluster.raft.questions import ANSWER_WITHIN_S
 from cluster.readers.reader import KEEP_ALIVE_S
 from registry.http.access.entries import TOKEN_PREFIX
 from registry.model import Check
@@ -166,6 +167,37 @@ def test_a_read_replica_with_an_old_status_names_the_others_as_unanswered():
         assert [answers[one.node_id] for one in (*members, other)] == [None] * 4
 
     play(script, WORKLOADS["lists"](), run_seed(), readers=2)
+
+
+@pytest.mark.parametrize("does_member_ask", [False, True])
+def test_a_late_answer_from_before_a_restart_is_ignored(does_member_ask):
+    """Between a member and a read replica. It could confirm the wrong revocation."""
+
+    async def script(world, *nodes):
+        asking, asked = (nodes[1], nodes[-1])[:: 1 if does_member_ask else -1]
+        heard = []
+
+        async def echo(body):
+            heard.append(body)
+            await reach(lambda: b"new" in heard)
+            await asyncio.sleep(1 if body == b"new" else 0)
+            return body
+
+        def ask(body):
+            ends_s = asking.now_s() + ANSWER_WITHIN_S
+            return asking.call(lambda own: own.ask("echo", body, deadline_s=ends_s))
+
+        asked.replica.answer("echo", echo)
+        old = ask(b"old")
+        await reach(lambda: heard)
+        asking.kill()
+        await asyncio.gather(old, return_exceptions=True)
+        asking.start()
+        await converge(list(nodes), world.workload, world.judge, within_s=8.0)
+
+        assert (await ask(b"new"))[asked.node_id] == b"new"
+
+    play(script, WORKLOADS["lists"](), run_seed(), readers=1)
 
 
 def test_read_replicas_follow_members_that_move_faster_than_their_names():
