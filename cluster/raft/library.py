@@ -79,7 +79,7 @@ METHODS = frozenset(
         "_SyncObj__tryLogCompaction",
     }
 )
-# Names that ``install`` replaces in the library's module.
+# Names that ``install`` and ``with_journal`` replace in the library's module.
 GLOBALS = (
     "createJournal",
     "monotonicTime",

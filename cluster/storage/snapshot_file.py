@@ -1,6 +1,6 @@
 """The format of a snapshot file: a header, chunks and a trailer, each with a CRC.
 
-    kind | payload length | CRC32 | payload         for each frame
+    magic | kind | payload length | CRC32 | payload         for each frame
 
 The CRC also covers the frame's number, so swapped or repeated frames are detected. The
 trailer contains the number of chunks and a CRC over all of them, so a file that was cut

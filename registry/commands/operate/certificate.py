@@ -154,7 +154,7 @@ def remove_old_authority() -> None:
 
 @contextmanager
 def _current_folder() -> Iterator[Folder]:
-    # Imported here, as `registry --help` loads every command.
+    # Imported here, as it is slow to import and many runs do not need it.
     from registry.support.certificates.folder import Folder
 
     try:

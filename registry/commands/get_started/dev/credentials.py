@@ -71,7 +71,7 @@ class Credentials:
             raise CommandFailed(f"{place}: {error.strerror}") from None
 
     def _prepare_certificates(self, node_ids: Sequence[str]) -> None:
-        # Imported here, as `registry --help` loads every command.
+        # Imported here, as it is slow to import and many runs do not need it.
         from registry.support.certificates.folder import Folder
 
         folder = Folder(self.path)

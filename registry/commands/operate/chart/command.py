@@ -123,7 +123,7 @@ def chart_setup(
         for authority, wanted in by_authority.items():
             ensure_certificates(secrets, authority, wanted)
         if change and change.sets_members and found.total != 0:
-            # Imported here, as `registry --help` loads every command.
+            # Imported here, as it is slow to import and many runs do not need it.
             from registry.commands.operate.chart.members import set_members
 
             set_members(change, found, pod)

@@ -39,7 +39,7 @@ def ensure_read_key(secrets: Secrets, name: str, source: str) -> None:
     That key is derived from the Raft key, which is in the secret ``source``. Raises
     CommandFailed if the existing secret does not match the Raft key.
     """
-    # Imported here, as `registry --help` loads every command.
+    # Imported here, as it is slow to import and many runs do not need it.
     from cluster.errors import ConfigError
     from cluster.transport.keys import read_keys_text
 
@@ -60,7 +60,7 @@ def ensure_certificates(
     secrets: Secrets, authority: str, wanted: Mapping[str, Sequence[str]]
 ) -> None:
     """Create the missing certificates. ``wanted`` maps each secret to its hosts."""
-    # Imported here, as `registry --help` loads every command.
+    # Imported here, as it is slow to import and many runs do not need it.
     from registry.support.certificates.authority import (
         issue,
         missing_hosts,
