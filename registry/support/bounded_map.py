@@ -1,7 +1,8 @@
 """A map of limited size, for tables that a client could otherwise grow without end.
 
-The replicated state and hot paths do not use this map, but evict entries themselves.
-For large values, which count against the memory budget, use ``budgets.cache``.
+Two kinds of code do not use this map, and have their own logic for evicting entries:
+the replicated state, and hot paths. Large values count against the memory budget, so
+store them in ``budgets.cache`` instead.
 """
 
 from collections import OrderedDict

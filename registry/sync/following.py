@@ -36,7 +36,11 @@ log = structlog.get_logger()
 
 
 class Follower:
-    """Follows one source."""
+    """Runs one sync: keeps the registry's copies in step with the source.
+
+    Only the process that holds the sync's lease writes. Other processes of the same
+    sync stand by.
+    """
 
     def __init__(self, source: Source, target: TargetRegistry, ttl_s: float) -> None:
         self._source = source
@@ -44,8 +48,10 @@ class Follower:
         self._reconciler = Reconciler(source, target, self._log_change, ttl_s=ttl_s)
         # The task that runs ``Source.while_writing``, while this process has the lease.
         self._writing: asyncio.Task[None] | None = None
-        # True if this process may hold the sync's lease. It is set before a report is
-        # sent, and cleared when the registry refuses a request or fails.
+        # True if this process possibly holds the sync's lease, and so must give it up
+        # when it stops. A status report can acquire the lease, so this is set before
+        # the report is sent. It is cleared when a request to the registry is refused or
+        # fails.
         self._may_hold = False
         self._registry_error = "the registry was not asked yet"
         self._changes: Counter[str] = Counter(dict.fromkeys(_MESSAGES, 0))

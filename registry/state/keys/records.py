@@ -8,8 +8,10 @@ from msgspec.structs import replace
 from registry.model import ServiceId
 from registry.state.catalog.interning import shared_tags
 
-# Size estimates for ``quotas.memory_model``. That model's fixed size per session
-# already includes ``_USUAL_TERMS_BYTES`` for the session's settings (``Terms``).
+# Estimates of memory use, for ``quotas.memory_model``: the overhead of one string, the
+# size of one ``Tie``, and the size of typical session settings (``Terms``). The model
+# already counts typical settings for each session, so ``Terms.extra_bytes`` subtracts
+# their size.
 _TEXT_BYTES, _TIE_BYTES, _USUAL_TERMS_BYTES = 70, 400, 400
 
 
@@ -47,12 +49,14 @@ class Pair(Record, frozen=True, gc=False):
 class Tie(Record, frozen=True, gc=False):
     """A registration or check whose failure or removal ends a session."""
 
-    # The id of a registration, or of a machine's record.
+    # The id of the registration that the session depends on. If the session depends on
+    # a machine, this is the id of the machine's record in the catalog.
     service_id: ServiceId
-    # The id of a named check. If it is empty, the registration must be healthy.
+    # The id of the named check that the session depends on. If this is empty, the
+    # session depends on the health of the registration as a whole.
     check_id: str = ""
-    # Set for the lock of an election: the name of the service that must list the
-    # registration's instance.
+    # A service name, which is set if the session is the lock of an election. The holder
+    # can keep that lock only while its instance is listed in this service.
     listed_in: str = ""
 
 
@@ -121,10 +125,11 @@ class Session(Record, frozen=True, gc=False):
 
 
 class NodeSession(Session, frozen=True, gc=False):
-    """A session that ends when the machine ``terms.node`` leaves. Schema 13.
+    """A session that ends when its machine leaves the registry.
 
-    This is a subclass and not a field of ``Session``, because older versions refuse a
-    record with more fields.
+    ``terms.node`` names the machine. This kind of session exists since schema 13. It is
+    a subclass and not a field of ``Session``, because older versions refuse a record
+    with more fields.
     """
 
 

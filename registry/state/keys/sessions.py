@@ -73,7 +73,12 @@ def may_destroy(
 
 
 def expire(store: Store, position: int, command: ExpireSessions) -> Code:
-    """End the command's sessions and lock-delays, skipping items that are outdated."""
+    """End the sessions and lock-delays that the leader has found expired.
+
+    The store may have changed since the leader sent the command. Sessions and
+    lock-delays that have ended meanwhile are skipped. So is a session whose TTL had
+    passed, but that has been renewed since.
+    """
     for session_id, renewed_at in command.silent:
         session = store.sessions.get(session_id)
         if session is not None and session.renewed_at == renewed_at:

@@ -62,7 +62,8 @@ class _Sessions(_Items, frozen=True, tag="sessions"):
 
 
 class _MixedSessions(_Sessions, frozen=True, tag="mixed_sessions"):
-    # Schema 13: sessions, each with a flag that is True for a ``NodeSession``.
+    # One flag for each session in ``items``: True if that session is a ``NodeSession``.
+    # This kind of chunk exists since schema 13.
     end_with_node: list[bool]
 
 
@@ -89,7 +90,11 @@ def is_first_of_locks(chunk: bytes) -> bool:
 
 
 def write(store: Store, *, of_locks: bool = False) -> Iterator[bytes]:
-    """Copy the store now, and return an iterator that any thread may use."""
+    """Return an iterator over the chunks of a snapshot of the store.
+
+    The store's content is copied during this call, so the iterator may then be used
+    from any thread.
+    """
     if not store.was_used:
         return iter(())
     kind = _LocksHeader if of_locks else _Header
@@ -168,7 +173,10 @@ def _cut[T](
     items: Iterator[T],
     size: Callable[[T], int],
 ) -> Iterator[bytes]:
-    """Yield chunks. Split the items before encoding, as values may be large."""
+    """Group the items into chunks of limited size, and yield each one encoded.
+
+    The items are grouped before they are encoded, because their values may be large.
+    """
     some: list[T] = []
     size_bytes = 0
     for item in items:

@@ -91,18 +91,27 @@ class Store:
         return (len(self.pairs) if end is None else find(end)) - find(prefix)
 
     def position_of_absent(self, key: str) -> int:
-        """Return the log position for an absent key, or a prefix without keys."""
+        """Return the log position to report for a key that does not exist.
+
+        That is the position of the latest delete that is recorded on any folder above
+        the key. ``key`` may also be a prefix that matches no keys.
+        """
         folders = [key[: at + 1] for at, each in enumerate(key) if each == "/"]
         return max([self.stamps.get(f, NEVER_CHANGED) for f in (ROOT, *folders)])
 
     def stamp_of_folder(self, prefix: str) -> int:
-        """Return the stamp (last delete) of the folder that a prefix ends in."""
+        """Return the position of the last delete recorded on a prefix's folder.
+
+        That folder is the prefix up to its last slash: "a/b/" for the prefix "a/b/c".
+        """
         return self.stamps.get(_folder_of(prefix), NEVER_CHANGED)
 
     def stamps_within(self, prefix: str, step: int = 1_000) -> Iterator[int]:
-        """Yield the highest delete stamp of each batch of ``step`` folders in a tree.
+        """Scan the folders under a prefix for the position of their last delete.
 
-        The caller may await between batches.
+        The folders are read in batches of ``step``. For each batch, this yields the
+        highest stamp, which is the log position of the latest delete. The caller may
+        await between batches.
         """
         stamps, start, end = self.stamps, prefix, _after(prefix)
         while folders := list(islice(stamps.irange(start, end, _HALF_OPEN), step)):
@@ -142,7 +151,11 @@ class Store:
                 del self.held[pair.session_id]
 
     def _stamp_above(self, folder: str, position: int) -> str:
-        """Record a delete in ``folder``, by rules 1 and 2 of the module's docstring.
+        """Record that a key in ``folder`` was deleted at this log position.
+
+        The position is stored as the stamp of the deepest folder that still has keys:
+        ``folder`` itself, or a folder above it. Folders that have become empty lose
+        their stamps. These are rules 1 and 2 of the module's docstring.
 
         Returns the topmost folder that has no keys left, or '' if there is none.
         """
@@ -219,7 +232,12 @@ class Store:
         return sum(map(len, keys)) + self.limits.delayed_key_bytes * len(keys)
 
     def begin_cluster_at(self, position: int) -> None:
-        """Mark every key as changed at ``position``; see ``ReplicatedCatalog``."""
+        """Prepare a restored store, by marking every key as changed.
+
+        ``position`` is the log position at which the new cluster starts. A
+        check-and-set with a position from the former cluster then fails. See
+        ``ReplicatedCatalog``.
+        """
         pairs = [replace(pair, modified_at=position) for pair in self._sorted]
         self.pairs = {pair.key: pair for pair in pairs}
         self._sorted.clear()
@@ -228,10 +246,11 @@ class Store:
         self.keys_changed_at = self.sessions_changed_at = position
 
     def discard(self, count: int) -> bool:
-        """Free ``count`` items of each kind; return True once all are freed.
+        """Free a part of the store's memory; return True once it is empty.
 
+        One call removes up to ``count`` items from each of the store's collections.
         Freeing a full store at once would block the event loop for a quarter of a
-        second. The store must not be used any more.
+        second. After the first call, the store must not be used for anything else.
         """
         maps = (self.pairs, self.stamps, self.sessions, self.held, self.delays)
         for each in maps:

@@ -26,16 +26,17 @@ class Failure(msgspec.Struct, frozen=True, gc=False):
 
 
 class Report(msgspec.Struct):
-    """A transaction's results and failures.
+    """The outcome of a transaction: its results, or why it has failed.
 
-    Of these fields, only ``code`` is replicated.
+    Only ``code`` becomes the replicated outcome of the log entry. The other fields stay
+    in the replica that has computed them.
     """
 
     # The code of the first failure, or of a limit that the transaction has exceeded.
     code: Code
     failures: list[Failure]
-    # Each pair, with the verb that has read or written it. Valid only if the code is
-    # OK.
+    # The keys that were read or written, each with the verb of the operation that did
+    # so. This is valid only if ``code`` is OK.
     results: list[tuple[Verb, Pair]]
 
 
@@ -46,7 +47,12 @@ def transact(
     client: str = "",
     room_pct: int = 100,
 ) -> Report:
-    """Carry out operations. For ``client``, see ``Session.may_be_used_by``."""
+    """Run the operations as one transaction, and return the outcome.
+
+    ``client`` decides which sessions the operations may use. It is the name of the
+    client's token, or empty for a client with all permissions (see
+    ``Session.may_be_used_by``).
+    """
     draft, failures = _Draft(store, position, client), []
     for place, operation in enumerate(operations):
         found = draft.get(operation.key)

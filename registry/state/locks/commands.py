@@ -20,7 +20,9 @@ TYPE_PREFIX = b"locks."
 class TakeLock(OpenSession, frozen=True, gc=False, tag="locks.take", kw_only=True):
     """Take a free lock for ``terms.owner``, or renew it if that owner holds it."""
 
-    # For an election: the services that the token may register, as in ``Register``.
+    # The other services that the client's token may register, or None for all services,
+    # as in ``Register.rights``. This is used if the lock is that of an election: it is
+    # passed to the catalog together with the new leader.
     rights: tuple[str, ...] | None = None
 
 

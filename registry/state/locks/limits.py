@@ -7,11 +7,13 @@ are not settings.
 from registry.model import ServiceName
 
 MIN_TTL_S, DEFAULT_TTL_S = 2.0, 15.0
-# The longest TTL of a lock. A restored cluster does not know which locks were granted
-# after its backup, so it grants no lock for this long.
+# The longest TTL of a lock. A restored cluster also waits this long before it grants
+# any lock. It does not know which locks were granted after its backup was taken, so it
+# waits until all of them must have expired.
 MAX_TTL_S = 60.0
-# The most locks that may be held or in a delay. The locks of elections count towards
-# this limit, but are never refused because of it.
+# The maximum number of locks. This counts held locks, and also locks that were taken
+# from their holder and are not available again yet. The locks of elections count too,
+# but are never refused because of this limit.
 MAX_LOCKS = 20_000
 MAX_HOLDER_CHARS = 200
 

@@ -46,12 +46,17 @@ from registry.state.locks.limits import (
     elected_service,
 )
 
-# The id of the delay that a restore puts on all locks. No lock has this name.
+# After a restore, no lock can be taken for a while. That waiting time is stored as one
+# ``LockDelay`` with this id, which applies to all locks. No real lock has this name.
 EVERY_LOCK = "*"
 
 
 class LocksMachine(KeysMachine):
-    """Applies the commands for locks, and tells the catalog about elected leaders."""
+    """Applies the commands that take, renew, release, break and expire locks.
+
+    A service elects its leader with a lock. When such a lock is granted or ends, this
+    class also updates the service's leader in the catalog.
+    """
 
     def __init__(self, catalog: Catalog, state: Callable[[], State]) -> None:
         super().__init__(KEY_LIMITS)
@@ -102,7 +107,10 @@ class LocksMachine(KeysMachine):
         return outcomes.encode(Outcome(code))
 
     def end_moved_leads(self) -> None:
-        """End the election lock of each service's leader whose address changed."""
+        """End the leadership of elected instances whose address has changed.
+
+        This takes the lock of the service's election away from each such instance.
+        """
         moved = self._state().elections.moved
         while moved:
             service, when = moved.pop()
@@ -110,12 +118,15 @@ class LocksMachine(KeysMachine):
                 self._end(held, LockEnd.NOT_LISTED, when)
 
     def begin_cluster_at(self, position: int) -> None:
-        """End all locks, and grant none until all earlier grants must have expired.
+        """End all locks after a restore, and block new ones for the longest TTL.
 
         The former cluster may have granted any lock after the snapshot was taken. The
-        delay starts at log position 0. The leader treats that position as the time at
-        which the leader itself started. As a result, a cluster that was restored long
-        ago does not wait again when an upgrade turns locks on.
+        waiting time lets all those grants expire.
+
+        The waiting time is recorded as starting at log position 0, which the Raft
+        leader reads as "the time at which I started". This matters when an upgrade
+        turns locks on in a cluster that was restored long ago: that cluster does not
+        wait again.
         """
         self.store = store = Store(self.store.limits)
         every = (EVERY_LOCK,)
@@ -138,10 +149,11 @@ class LocksMachine(KeysMachine):
         return Code.OK
 
     def _release(self, when: When, command: ReleaseLock) -> Code:
-        """Release a lock.
+        """Release a lock at the request of its holder.
 
-        A holder that lost the lock because its instance was unlisted can use this to
-        end the lock's delay early.
+        This also works for a former holder that has lost the lock because its instance
+        was no longer listed. Such a lock is unavailable for the rest of its TTL, but
+        the release makes it available at once.
         """
         held = self.store.sessions.get(command.name)
         if held is not None and held.terms.owner == command.owner:
@@ -158,9 +170,9 @@ class LocksMachine(KeysMachine):
     def _break(self, when: When, command: BreakLock) -> Code:
         """Take a lock from its holder. The lock is unavailable until its TTL ends.
 
-        The holder may have lost the lock already, and the lock is then in its delay. In
-        that case, breaking the lock stops the former holder from ending the delay
-        early.
+        The holder may have lost the lock already, because its instance is no longer
+        listed. It could then still release the lock, to make it available before the
+        TTL ends. Breaking the lock prevents that.
         """
         store, name = self.store, command.name
         held = store.sessions.get(name)

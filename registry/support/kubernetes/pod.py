@@ -9,10 +9,12 @@ from typing import Self
 from registry.support.outbound import client_tls
 
 ACCOUNT_FOLDER = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-# The Helm chart gives each replica a hash of its pod template in REVISION_VARIABLE. If
-# a `GET /ready` request has the same hash in REVISION_HEADER, the response echoes that
-# header. The replica never reveals the hash otherwise, because the hash covers settings
-# with passwords.
+# These two names let a client test which revision of the Helm chart's pod template a
+# replica runs. The chart puts a hash of the template into the environment variable
+# REVISION_VARIABLE. The client sends the hash that it expects in REVISION_HEADER of
+# `GET /ready`, and the response repeats that header if the two hashes match. The
+# replica never reveals its hash otherwise, because the hashed template includes
+# settings with passwords.
 REVISION_VARIABLE = "CHART_REVISION"
 REVISION_HEADER = "X-Registry-Revision"
 

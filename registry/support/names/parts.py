@@ -15,8 +15,10 @@ class Part:
     As in permissions, ``shop`` includes ``shop@west``.
     """
 
-    # The prefixes of the matching names, sorted. No prefix begins with another. The
-    # exact name `shop` is stored as the prefix `shop@`.
+    # A name is in the set if it begins with one of these prefixes, once "@" is appended
+    # to the name. The pattern `shop*` is stored as `shop`. The exact name `shop` is
+    # stored as `shop@`, so it matches `shop` and `shop@west`, but not `shopping`. The
+    # prefixes are sorted, and none begins with another.
     prefixes: tuple[str, ...]
 
     @classmethod

@@ -111,8 +111,9 @@ class SystemResolver(AbstractResolver):
             return await loop.getaddrinfo(
                 host, 0, family=family, type=socket.SOCK_STREAM, flags=flags
             )
-        # Poll for a free slot. A lookup's thread cannot signal that it has ended,
-        # because the loop may be closed by then.
+        # Wait until fewer than MAX_LOOKUPS lookups are running, unless this query is
+        # running already. We poll for that. The thread of a finished lookup cannot wake
+        # us, because the event loop may be closed by then.
         while query not in self._running and len(self._running) >= MAX_LOOKUPS:
             await asyncio.sleep(RETRY_S)
         if (lookup := self._running.get(query)) is None:

@@ -193,9 +193,11 @@ def _no_constant(name: str) -> object:
 
 
 def _blank(match: re.Match[str]) -> str:
-    """Return a matched string unchanged, and any other match as blanks.
+    """Replace a comment or a trailing comma in JSON with spaces.
 
-    The blanks keep the line and column numbers of errors correct.
+    Using spaces keeps the line and column numbers of errors correct. The patterns also
+    match string literals, so that their content is not taken for a comment or a comma.
+    A string literal is returned unchanged.
     """
     return match[1] or _NOT_BREAK.sub(" ", match[0])
 

@@ -12,7 +12,8 @@ from typing import Any
 
 import msgspec
 
-# The time limit for one callback. Jobs that have not run by then run in the loop's next
+# The time limit for running one batch of jobs, which all resume in one callback of the
+# event loop. Jobs that have not had their turn by then run in the loop's next
 # iteration.
 MAX_RUN_S = 0.02
 
@@ -20,8 +21,9 @@ MAX_RUN_S = 0.02
 class Job(msgspec.Struct, eq=False):
     """A lightweight task. Its coroutine must handle its own errors."""
 
-    # The coroutine's ``__await__`` iterator. ``next`` with a default detects its end
-    # without a costly exception.
+    # The iterator that drives the coroutine, as returned by its ``__await__``. We call
+    # ``next(steps, default)`` on it. When the coroutine has finished, that returns the
+    # default, which is cheaper than raising StopIteration.
     steps: Generator[Any]
     awaited: asyncio.Future[Any] | None = None
     cancels: int = 0

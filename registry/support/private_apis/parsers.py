@@ -57,9 +57,10 @@ class LenientParser:
             if is_upgraded:
                 return messages, True, tail + data[at:]
             if len(self._queue) + len(messages) >= MAX_MSG_QUEUE_SIZE - 2:
-                # aiohttp's queue is nearly full, so its parser may have paused. We then
-                # cannot tell how much of the data the parser has read, so we must not
-                # insert a suffix.
+                # Stop hiding headers. aiohttp's queue of requests is nearly full, so
+                # its parser may have paused. We then cannot tell how much of the data
+                # the parser has read, so SUFFIX might not land right after the header's
+                # name.
                 break
             # If a body is being read, the match is part of that body, and not a header.
             if self._body.is_eof():
@@ -78,10 +79,11 @@ class LenientParser:
 
 
 def parse_headers(parser_class: Any, top: bytes) -> Any:
-    """Parse a block of headers. Return the message, or None if it is unusable.
+    """Parse the headers of a request or response with one of aiohttp's parsers.
 
-    The message is usable if it does not ask to close the connection, and its headers
-    end exactly at the end of ``top``.
+    ``top`` holds the first line and the header lines, without the final END_OF_HEADERS.
+    Returns aiohttp's message object. Returns None if the headers are invalid, if they
+    ask to close the connection, or if they do not end exactly at the end of ``top``.
     """
     loop = asyncio.get_running_loop()
     parser = parser_class(BaseProtocol(loop), loop, 1, auto_decompress=False)

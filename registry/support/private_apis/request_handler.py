@@ -60,7 +60,11 @@ class RequestHandler(web.RequestHandler):
         return self._next_keepalive_close_time - self.keepalive_timeout
 
     def keep_open(self, idle_s: float) -> None:
-        """Restart the idle timeout, for a request that aiohttp does not see."""
+        """Restart the connection's idle timeout, with ``idle_s`` as its length.
+
+        Call this for a request that is handled without aiohttp. aiohttp does not see
+        such a request, and would think that the connection is idle.
+        """
         self._next_keepalive_close_time = self._loop.time() + idle_s
 
     def drop_queued(self) -> None:

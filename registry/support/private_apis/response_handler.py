@@ -44,8 +44,9 @@ class RepairedResponseHandler(ResponseHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         if exc is not None and not isinstance(exc, BrokenPipeError):
-            # Remove the parser. It would treat a reset as the normal end of a body that
-            # has no length.
+            # The connection has broken, for example by a TCP reset. If a response does
+            # not state its length, the parser would take that for the normal end of the
+            # body. Remove the parser to prevent this.
             self._parser = None
         body = self._payload
         super().connection_lost(exc)

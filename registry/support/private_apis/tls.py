@@ -1,4 +1,8 @@
-"""Finds the event loop's TLS protocol class, and makes two changes to its behaviour."""
+"""Finds the event loop's TLS protocol class, and adjusts its behaviour.
+
+There are two adjustments. ``ending_in_turn`` closes broken connections a few at a time,
+and ``release_pages`` frees the unused memory of a connection's read buffer.
+"""
 
 import asyncio
 import ctypes
@@ -30,10 +34,14 @@ def tls_protocol(
 def ending_in_turn(tls_class: Any) -> Callable[..., Any]:
     """Subclass a TLS protocol, so that broken connections close a few at a time.
 
-    All connections of a killed process end without ``close_notify``. The loop's own TLS
-    class would close them all in one iteration. That can block a leader for so long
-    that its followers miss its Raft heartbeats. The caller must set ``in_turn`` on each
-    object of the subclass. That function schedules the closing of the connection.
+    When a peer process is killed, all its connections end at once, without TLS's
+    ``close_notify``. The event loop's own TLS class would close them all in one
+    iteration. That can block a leader for so long that its followers miss its Raft
+    heartbeats.
+
+    The subclass leaves the timing to a scheduler function (see ``InTurn``). The caller
+    must store that function in the attribute ``in_turn`` of each object of the
+    subclass.
     """
 
     class Tls(tls_class):  # type: ignore[misc]

@@ -8,8 +8,8 @@ AGE_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"))
 # An age is shown in a larger unit only if the number would be at least this large: "90
 # s", not "1 min".
 AGE_UNITS_FROM = 2
-# An error rate of at least this value is shown in red. The values next to such a rate
-# are then never shown in green.
+# An error rate of at least this value is shown in red. Nothing else in the same table
+# row is then shown in green, and neither is the service's headline.
 MANY_ERRORS = 0.05
 _STATES = {
     "breaker:disabled": "breaker forced closed",

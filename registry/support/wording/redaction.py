@@ -170,7 +170,11 @@ def restored_url(sent: str, stored: str) -> str:
 
 
 def _without_any_key(parameter: re.Match[str]) -> str:
-    """Hide a parameter with any key-like name, as replicas of version 0.4.0 do."""
+    """Hide a URL parameter in the way that replicas of version 0.4.0 do.
+
+    They also hide harmless parameters such as sortKey. ``restored_url`` uses this to
+    recognize a URL that such a replica has redacted.
+    """
     name = parameter[0].partition("=")[0]
     is_key = _SECRET_PARAMETER.search(unquote(name[1:]))
     return f"{name}={HIDDEN}" if is_key else parameter[0]

@@ -4,14 +4,17 @@
    is marked complete. So a partly received list removes nothing.
 2. The source counts as lost only after failing for ``MAX_WAIT_S``, which is longer than
    an election there takes.
-3. The link sends its first report only once it has the first list, or has failed to get
-   it. Otherwise each restart would look like a lost source, and move the failovers to
-   another link.
-4. If the source cluster was recreated or restored, it lacks instances that still run.
-   So copies from a former cluster stay for ``GRACE_S``. Each copy's digest begins with
-   a hash of its cluster, so a restarted process also recognizes these copies, and
-   restarts the grace period. The instances of these copies may be dead, so during the
-   grace period the link reports the lowest failover priority.
+3. After a start, the link waits until it has received the first list, or has failed to
+   get it. Only then does it report its status to our registry. Otherwise each restart
+   of the link would look like a lost source, and the registry would move the failovers
+   to another link.
+4. If the source cluster was recreated or restored, its list lacks instances that still
+   run. So the copies that were made before that (from the "former cluster") stay for a
+   grace period of ``GRACE_S``. Each copy has a digest, which begins with a hash that
+   identifies its source cluster. A link that is restarted can therefore still recognize
+   the old copies, and starts their grace period again. The instances of these copies
+   may be dead, so during the grace period the link reports the lowest failover
+   priority.
 5. The copy of an elected instance loses the tag ``leader`` once the source no longer
    shows the service's leader at the copy's address, even if the copy itself stays. A
    tag that was set by hand is removed only if the service has an elected leader.
@@ -52,11 +55,13 @@ from registry.wire.syncs import Copy, Export, ExportedInstance
 # without any page, or after INCOMPLETE_S without a page that is marked complete. If
 # nothing changes, a replica waits up to 5 s before it sends a page.
 MAX_WAIT_S, INCOMPLETE_S = 12.0, 60.0
-# A shorter timeout that replaces MAX_WAIT_S at startup, if all replicas of the source
-# fail.
+# At startup, the link gives up sooner. If no page has arrived yet and all replicas of
+# the source have failed, the source counts as lost after this time instead of
+# MAX_WAIT_S.
 FIRST_MAX_WAIT_S = 5.0
-# The pause after a response that completes the list, which lets changes accumulate, and
-# the pause after all replicas have failed.
+# Two pauses before the next request. GATHER_S follows a page that completes the list,
+# so that further changes can accumulate. RETRY_S follows a request that has failed at
+# all replicas.
 GATHER_S, RETRY_S = 0.05, 0.5
 GRACE_S = 600.0
 MAX_LOGGED = 100
@@ -92,8 +97,9 @@ class DatacenterSource(Source):
         self._grace_s = grace_s
         self._now_s = now_s
         self._cursor: str | None = None
-        # The addresses that have been received but not applied yet. They are applied
-        # when a response is marked complete.
+        # The instances that have been received, but are not yet part of the current
+        # list. They are grouped by service name, host and port. They move into the list
+        # when a page is marked complete.
         self._pending: dict[Key, list[ExportedInstance]] = {}
         self._is_new_list = False
         self._rewinds = 0
@@ -111,14 +117,17 @@ class DatacenterSource(Source):
         self._revoked: set[str] = set()
         self._problems: list[str] = []
         self._warnings: list[str] = []
-        # When the copies from a former cluster are removed, or None if there are none.
+        # When the grace period ends for the copies that were made before the source
+        # cluster was recreated or restored (rule 4). None until such copies are found.
         self._grace_ends_s: float | None = None
-        # True if the last listing kept copies from a former cluster.
+        # True if the last result of ``listing`` has kept copies that are in this grace
+        # period.
         self._keeps = False
         # When the last response of `GET /export` arrived, and when the last one that
         # was marked complete arrived.
         self._page_at_s = self._complete_at_s = now_s()
-        # The age of the list when the source began to count as lost.
+        # How old our last complete list was at the moment when we declared the source
+        # lost.
         self._age_s = 0.0
 
     async def follow(self) -> None:
@@ -136,7 +145,11 @@ class DatacenterSource(Source):
             self.check_time()
 
     def check_time(self) -> None:
-        """Fail if the list has not been current for too long."""
+        """Declare the source lost if its responses are overdue.
+
+        They are overdue after MAX_WAIT_S without any page, or after INCOMPLETE_S
+        without a page that is marked complete.
+        """
         due_s = min(self._page_at_s + MAX_WAIT_S, self._complete_at_s + INCOMPLETE_S)
         if self._now_s() >= due_s and self.error in ("", NOT_READ):
             self._lose(self._replicas.why_unreadable())
@@ -181,8 +194,9 @@ class DatacenterSource(Source):
         touched = set()
         for key in pending:
             for service_id in self._ids.pop(key, ()):
-                # Keep the instance if an earlier response has shown it at another
-                # address.
+                # Drop the instance that was at this address. If it has moved, an
+                # earlier response may already have stored its new address. In that case
+                # keep it.
                 if self._wanted.get(service_id, (None,))[0] == key:
                     del self._wanted[service_id]
                     touched.add(service_id)
@@ -195,8 +209,9 @@ class DatacenterSource(Source):
         if self._touched is not None:
             self._touched |= touched
             if len(self._touched) > len(self._wanted) + limits.MAX_COPIES_AT_ONCE:
-                # Limit the set's size. Only a listing empties the set, and a standby
-                # process never asks for a listing.
+                # Stop collecting changed ids, or the set could grow without end. It is
+                # emptied only when this process asks for a listing, which a standby
+                # process never does. None means that any id may have changed.
                 self._touched = None
         self._complete_at_s = self._now_s()
         self.name = link_name(self._datacenter)
@@ -256,8 +271,9 @@ class DatacenterSource(Source):
         )
 
     def listing(self) -> SourceListing:
-        # Also look for revoked services among the existing copies. An earlier process
-        # may have written them with a token that had more permissions.
+        # Find the services that the token may no longer discover. Look at the copies
+        # that are already in our registry, too. An earlier process may have written
+        # them with a token that had more permissions.
         self._note_revoked(plain_name(one.service_name) for one in self.reserved.copies)
         self._problems = self._token_problems()
         kept = self._kept()
@@ -285,7 +301,12 @@ class DatacenterSource(Source):
         return [self._wanted[one][1] for one in ids if one in self._wanted]
 
     def _kept(self) -> Collection[str]:
-        """Return the origins of the kept copies from a former cluster (rule 4)."""
+        """Find the copies that stay although the source no longer lists them.
+
+        These copies were made before the source cluster was recreated or restored. They
+        stay until the grace period ends (rule 4 of the module's docstring). Returns the
+        ``origin`` of each such copy.
+        """
         kept = {
             one.origin
             for one in self.reserved.copies
@@ -302,10 +323,12 @@ class DatacenterSource(Source):
     def deposed(
         self, listing: SourceListing, copies: Iterable[Copy]
     ) -> list[WantedInstance]:
-        """Return the copies that must lose the tag ``leader``; see rule 5.
+        """Return the copies that must lose the tag ``leader``, without that tag.
 
-        This also works with a partial listing, which has all copies at each address
-        that it covers.
+        A copy loses the tag if ``listing`` no longer shows its service's leader at the
+        copy's address. Rule 5 of the module's docstring has the details. ``listing``
+        may be partial, with only the changed instances. That is enough, because a
+        partial listing has all copies at each address that it covers.
         """
         tagged = [one.as_copy() for one in listing.wanted if one.has_leader_tag]
         addresses = {(one.service_name, one.host, one.port) for one in tagged}
@@ -318,12 +341,12 @@ class DatacenterSource(Source):
         ]
 
     def report_fields(self) -> dict[str, object]:
-        """Return the link's fields for the sync's report.
+        """Return the extra fields that a link puts into its status report.
 
-        The reported age is the list's age at the moment when the source was lost, and
-        the registry adds the time since then. The registry must measure that time,
-        because a standby process that takes over cannot measure the age of the copies
-        with its own clock.
+        While the source is lost, `source_age_seconds` says how old the list was at the
+        moment of the loss. This value does not grow: the registry adds the time since
+        then. The link cannot do that itself, because a standby process may take over,
+        and cannot tell from its own clock how old the copies are.
         """
         return {
             "failover": self._failover,

@@ -206,7 +206,8 @@ class Engine:
         """
         query = {"since": "1", "until": f"{until_s:.6f}"}
         if self.is_podman:
-            # If "until" is in the past, Podman stops before it has sent all events.
+            # Do not send "until" to Podman. If that time is in the past, Podman ends
+            # its response before it has sent all events.
             since_s = max(since_s, until_s - PODMAN_PAST_S)
             query = {"since": f"{since_s:.6f}", "stream": "false"}
         query |= _filters(type=("container",), event=_OF_RUNS)

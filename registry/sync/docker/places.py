@@ -37,10 +37,11 @@ def machine_of(
     own: Sequence[str],
     has: Callable[[str], bool],
 ) -> Machine:
-    """Work out the address of the engine's machine.
+    """Find the address of the machine on which the container engine runs.
 
-    ``own`` holds this process's source addresses on its routes to the registry. ``has``
-    returns True if this process can listen on an address.
+    This succeeds only if the sync runs on that machine, and uses its network. ``own``
+    holds the local IP addresses from which this process reaches the registry.
+    ``has(address)`` returns True if this process can listen on that address.
     """
     if info.name != socket.gethostname() or "Docker Desktop" in info.operating_system:
         return Machine(doubt="the sync runs in a container or on another machine")

@@ -78,12 +78,16 @@ class Run:
 
     @property
     def has_ended(self) -> bool:
-        """True once its program has ended."""
+        """True once the container's main process has exited."""
         return "die" in self.actions
 
     @property
     def is_undecided(self) -> bool:
-        """True while the cause of the end may be `docker kill` or `docker rm -f`."""
+        """True while we cannot tell `docker kill` from `docker rm -f`.
+
+        Both send SIGKILL, but only `docker kill` counts as a crash. Inspecting the
+        ended container tells them apart.
+        """
         return KILL in self.signals and self.is_removed is None and not self._is_stopped
 
     @property
@@ -114,8 +118,9 @@ class PodmanRun(Run):
     """A run under Podman. It infers the event "stop", which Podman never sends."""
 
     # True if the container was started with --rm, so the engine removes it when it
-    # ends. We assume True until an inspection shows otherwise. While it is True, the
-    # container's removal does not prove that a user ran `rm -f`.
+    # ends. If such a container is gone, it may have crashed. If any other container is
+    # gone, a user must have run `rm -f`. We assume True until an inspection shows
+    # otherwise.
     removes_itself: bool = True
 
     def _note(self, action: str, details: dict[str, str]) -> None:
@@ -128,8 +133,9 @@ class PodmanRun(Run):
             self.signals[self.stop_signal] = self.last_event_ns / 1e9
 
     def inspected(self, found: Container | None) -> None:
-        # Only the first inspection after the container's end counts, because an
-        # operator may remove the container later.
+        # Ignore the inspection if we already know whether the ended container was
+        # removed. An operator may remove it later, and that says nothing about how it
+        # ended.
         if self.is_removed is not None:
             return
         if found is None:

@@ -44,8 +44,8 @@ ROUND_S = 30.0
 RETRY_S = 1.0
 POLL_S = 1.0
 MAX_INSPECTIONS_AT_ONCE = 8
-# How many times a failed inspection is retried. After that, the container is inspected
-# again with the next full listing.
+# How many times to retry if inspecting a container fails. After that, the next attempt
+# comes in the next round, when all containers are listed again.
 MAX_RETRIES = 2
 # If a container still runs this long after its stop timeout, it has survived the signal
 # of a `docker kill`, and no longer counts as stopping.
@@ -78,8 +78,9 @@ class DockerSource(Source):
         retry_s: float = RETRY_S,
         poll_s: float = POLL_S,
     ) -> None:
-        # Leave the name empty until the identity is known, so that the first report has
-        # both the name and the identity.
+        # Start without a name, because a sync sends no status report until it has one.
+        # The name is set once the engine's identity is known, so the first report
+        # contains both.
         super().__init__("")
         self._given_name, self._given_host, self._network = name, host, network
         self._address, self._urls = address, urls
@@ -108,7 +109,8 @@ class DockerSource(Source):
         self._owners: dict[str, set[str]] = {}
         # Why a container has lost its shared network, or '' if it has not.
         self._unplugged: dict[str, str] = {}
-        # For each container, the last address found for each service, by label prefix.
+        # The last host and port found for each service of a container. Each inner dict
+        # is keyed by the prefix of the service's labels.
         self._placed: dict[str, dict[str, tuple[str, int]]] = {}
         self._outdated: set[str] = set()
         self._inspecting: set[str] = set()
@@ -163,7 +165,11 @@ class DockerSource(Source):
             polling.cancel()
 
     def _ours_in(self, running: Sequence[Summary]) -> set[str]:
-        """Return the ids of our containers, and of those whose labels are missing."""
+        """Return the ids of the running containers that may need to be synced.
+
+        These are the containers with our labels, and those for which the engine's list
+        shows no labels field at all.
+        """
         ours, self._list_problems = set(), []
         for one in running:
             if one.labels is not None and not asks_for_sync(one.labels):
@@ -209,7 +215,8 @@ class DockerSource(Source):
             event = await engine.next_event(stream)
             container_id, attributes = event.actor.id, event.actor.attributes
             if event.type == "network":
-                # Podman gives the container as the actor.
+                # In a network event, Docker names the container in an attribute. Podman
+                # puts the container's id into ``actor.id`` instead.
                 container_id = attributes.get("container", container_id)
                 if container_id in self._containers or container_id in self._inspecting:
                     self._refresh(engine, group, container_id)
@@ -240,7 +247,9 @@ class DockerSource(Source):
         container_id = event.actor.id
         known, run = self._containers.get(container_id), self._runs[container_id]
         has_restarted = known is not None and _started_s(known) > _time_s(event)
-        # If Podman sends "restart" after the run has ended, the run has crashed.
+        # Besides "die", the event "restart" can show an end. If Podman sends it after
+        # the container's process has exited, that process has crashed, and the restart
+        # policy is starting it again.
         has_ended = event.action in ("die", "restart") and run.has_ended
         if has_ended and not run.is_undecided and not has_restarted:
             self._containers.pop(container_id, None)
@@ -256,7 +265,11 @@ class DockerSource(Source):
             group.create_task(self._inspect(engine, container_id))
 
     async def _poll(self, engine: Engine, group: asyncio.TaskGroup) -> None:
-        """Poll for containers that Podman is stopping, which it no longer lists."""
+        """Poll Podman to notice when it begins to stop one of our containers.
+
+        Podman sends no event at that moment, but it leaves the container out of its
+        list of running containers.
+        """
         while engine.is_podman:
             await asyncio.sleep(self._poll_s)
             # Ignore errors here: the event stream and the next full listing show
@@ -317,7 +330,9 @@ class DockerSource(Source):
     async def _inspect_owner(
         self, engine: Engine, container_id: str, owner: str
     ) -> Container | None:
-        # Record the owner first, so that an event about it during this call is noticed.
+        # ``owner`` is the container whose network this container shares. Record it
+        # before inspecting it, so that we notice any event about it that arrives during
+        # the inspection.
         self._owners.setdefault(container_id, set()).add(owner)
         return await engine.inspect(owner)
 
@@ -365,9 +380,10 @@ class DockerSource(Source):
                     if not (unplugged and last):
                         cause = unplugged or error
                         problems.append(f"{origin}, service {one.name}: {cause}")
-                        # If this process has never found an address for the container,
-                        # keep any existing copy, because one of the sync's options may
-                        # be wrong.
+                        # We cannot find the service's address. If this process has
+                        # never found an address for this container, the cause may be a
+                        # wrong option of the sync. So keep any copy that is already
+                        # registered.
                         is_unknown = not placed or _is_unknown(container, error)
                         if is_unknown and not health_problem:
                             kept.add(container.id)
@@ -407,16 +423,22 @@ class DockerSource(Source):
 
 
 def _mark(container_id: str) -> str:
-    """Return the short container id that is part of a copy's origin text.
+    """Return a container's short id, for the ``origin`` field of its copies.
 
-    Because of this id, a new container that reuses a name has a different origin, and
-    does not keep the old container's copy.
+    That field says which container a copy was made from. It includes the id because
+    container names can be reused. A new container with an old name thus has a different
+    origin, and does not keep the old container's copy.
     """
     return f"({container_id[:12]})"
 
 
 def _is_unknown(container: Container, error: ValueError) -> bool:
-    """True if a container whose address is unknown may still have its old one."""
+    """True if we lack the information to work out a container's address.
+
+    Either the engine has not reported the container's ports or networks, or the
+    machine's address is unknown. The container may then still be reachable at the
+    address that we found earlier.
+    """
     settings = container.network_settings
     is_unreported = settings.ports is None or settings.networks is None
     return is_unreported or isinstance(error, MachineUnknown)

@@ -43,7 +43,11 @@ _HCL_WORD = re.compile(
 
 
 def is_setting(key: str, value: object) -> bool:
-    """True for a setting of the agent. A block with a port is not a setting."""
+    """True if a top-level key of a file configures the Consul agent itself.
+
+    Such settings are recognized by the beginning of their name. A value that has a
+    field `port` does not count as a setting, whatever its name.
+    """
     items = value if isinstance(value, list) else [value]
     has_port = any(isinstance(item, dict) and "port" in item for item in items)
     return bool(_SETTING.match(letters(key))) and not has_port
@@ -81,7 +85,11 @@ def _is_block(value: object) -> bool:
 
 
 def blocks_in_hcl(text: str) -> set[str]:
-    """Return which of "service" and "check" appear at the top level of broken HCL."""
+    """Guess what an HCL file defines, if the file cannot be parsed.
+
+    This searches the top level of the text for service and check blocks. The result
+    contains "service", "check", both or neither.
+    """
     found: set[str] = set()
     depth = 0
     for word in _HCL_WORD.finditer(text):
@@ -138,7 +146,11 @@ def top_level_check(definition: Body, machine: str, warn: Warn) -> NamedCheck:
 
 
 def body_of(request: RegistrationRequest, more: Sequence[NamedCheck]) -> Body:
-    """Return our body for a service, plus the top-level checks that apply to it."""
+    """Build the body of ``POST /register`` for a Consul service.
+
+    The body has the service's own checks, followed by ``more``: the checks that apply
+    to this service but are defined outside it.
+    """
     fields = ("name", "host", "port", "tags", "metadata", "weight", *LABEL_NAMES)
     body = {name: value for name in fields if (value := getattr(request, name))}
     if named := (*request.checks, *more):

@@ -82,7 +82,8 @@ class DefinedServices:
     wanted: list[WantedInstance] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
-    # The files whose copies must stay as they are.
+    # The names of the files that cannot be applied now, for example because they are
+    # invalid. The copies that were made from these files stay as they are.
     unknown: set[str] = field(default_factory=set)
 
 
@@ -206,7 +207,11 @@ class File:
             yield _Definition(self.name, text, at, item)
 
     def found(self, sync: str, machine: str, checks: _Checks) -> DefinedServices:
-        """Return what the file defines, given the top-level checks of its folder."""
+        """Return the instances that this file defines, or else its problems.
+
+        ``checks`` holds the Consul checks that are defined outside any service, in any
+        file of the same folder. They are added to the services that they apply to.
+        """
         if (basis := (sync, machine, checks)) != self._cached[0]:
             try:
                 found = self._translate(sync, machine, checks)
@@ -224,9 +229,10 @@ class File:
         def add(definition: _Definition, body: Body, *key: str) -> None:
             host = canonical_host(body["host"])
             new = WantedInstance.of(sync, (*key, host), origin, body)
-            # A definition without `host` describes an instance on this machine. The
-            # source adds the machine's names later. Only our own format has the field
-            # `host`.
+            # Mark the instance as running on this machine, unless its definition has
+            # the field `host`. Only our own format has that field, not Consul's.
+            # ``FileSource`` later adds this machine's address and host name to the
+            # marked instances.
             new = new if _has(definition.fields, "host") else new.on()
             if wanted.setdefault(new.service_id, new) != new:
                 cause = (

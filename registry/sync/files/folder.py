@@ -47,7 +47,8 @@ MAX_FILE_BYTES = 2 << 20
 _OPEN = "is open for writing; it is read when the program has closed it"
 _CHANGING = "keeps changing; it is read when that ends"
 _MISSING = f"is missing; its services stay for {MISSING_S:g} s, as it may come back"
-# A placeholder name for all files that this process has never seen.
+# The sync may start during a deploy, when some files are missing that it has never seen
+# (rule 4). It cannot know their names, so this one name stands for all of them.
 _UNSEEN = ""
 
 
@@ -87,17 +88,21 @@ class Folder:
         self._path, self._sync, self._host, self._now = path, sync, host, now
         self._writers = Writers()
         self._entries: dict[str, _Entry] = {}
-        # For rule 1 in the module's docstring: the time of the last change, and the
-        # time at which the current series of changes began. The second time is infinite
-        # while the folder is unchanged.
+        # These two times decide when changes are applied (rule 1 in the module's
+        # docstring). ``_changed_s`` is the time of the last change. ``_unrest_began_s``
+        # is when the current series of changes began, or infinity once the folder has
+        # stopped changing.
         self._changed_s = self._unrest_began_s = now()
-        # For rule 2: since when each file has been open for writing, or changing.
+        # The files that are open for writing or keep changing, each with the time at
+        # which we first saw that. No copy is removed within MAX_WAIT_S after such a
+        # time (rule 2).
         self._open_since_s: dict[str, float] = {}
-        # For rule 4: the files that have disappeared, and when a file last arrived.
+        # The files that have disappeared, and the time at which a new file last
+        # appeared. Together they decide when a missing file counts as deleted (rule 4).
         self._missing: dict[str, _Missing] = {}
         self._arrived_s = -math.inf
-        # Maps the ``former_name`` of each file in the last listing to whether the file
-        # may have had top-level checks.
+        # The files of the last listing, by their ``former_name``. The value is True if
+        # the file may have had Consul checks that are defined outside any service.
         self._listed: dict[str, bool] = {_UNSEEN: False} if is_followed else {}
         # The last listing, and the inputs from which it was built.
         self._listing = SourceListing(())

@@ -63,9 +63,12 @@ class Mistake(Exception):
 
 
 class Text:
-    """The documents of one file. Raises ValueError with the line and the cause.
+    """A parsed JSON, YAML, TOML or HCL file.
 
-    ``lists`` names the fields that hold several objects.
+    ``documents`` holds the file's content as a list, because a YAML file can have
+    several documents. ``lists`` names the fields whose value is a list of objects, even
+    if a JSON or HCL file gives just one object. If the file is invalid, the constructor
+    raises ValueError with the line and the cause.
     """
 
     def __init__(
@@ -158,11 +161,12 @@ def format_of(name: str, text: str) -> str:
 def _shaped(
     value: object, lists: tuple[str, ...], key: str = "", depth: int = 0
 ) -> object:
-    """Convert between an object and a list of one object, at any depth.
+    """Give each field that holds a single object its expected shape.
 
-    The value of a key in ``lists`` becomes a list. The value of any other key becomes
-    the plain object. This is needed because an HCL block can mean an object or a list.
-    Consul also accepts a list of one object in place of an object in JSON.
+    A file can write a single object as ``{…}`` or as ``[{…}]``: an HCL block can mean
+    either, and Consul also accepts both in JSON. Fields that are named in ``lists`` get
+    the shape ``[{…}]``, and all other fields get ``{…}``. Nested fields are converted,
+    too.
     """
     if depth > MAX_DEPTH:  # Stop here: ``_plain`` refuses values this deep.
         return value

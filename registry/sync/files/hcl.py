@@ -111,7 +111,8 @@ def parse(
 ) -> object:
     """Parse HCL. Raises ValueError with the line and the cause.
 
-    ``marks`` appends @position to each key.
+    If ``marks`` is True, each key in the result ends with its offset in the text, as in
+    "port@57". That lets the caller find the line of a field.
     """
     parser = _parser(marks, as_typed).parse_interactive(text)
     opened: list[Token] = []

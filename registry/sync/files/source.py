@@ -48,17 +48,18 @@ class FileSource(Source):
         is_dry_run: bool = False,
         deadline_s: float = LOOK_DEADLINE_S,
     ) -> None:
-        # Symlinks are not resolved: a deployment may point `current` at another
-        # release.
+        # Keep the symlinks in the path unresolved. The path may go through a link such
+        # as `current`, which a deployment later points at a new release.
         self._path = path = os.path.abspath(folder)
         machine, in_container = socket.gethostname(), is_in_container()
         readable = f"files-{machine.partition('.')[0]}-{os.path.basename(path)}"
         super().__init__(name or unique_name(readable, machine, path))
-        # The identity decides which process may take over this sync, so it may contain
-        # only values that a legitimate successor also has. In a container it therefore
-        # uses the argument --host, because a replacement container has the same
-        # arguments but another host name. Two runs of a CI pipeline have nothing in
-        # common, so a sync with --once has no identity.
+        # Another process may take over this sync if it has the same identity. So the
+        # identity must consist of values that a legitimate replacement process also
+        # has. Normally these are the host name and the folder's path. A replacement
+        # container has the same arguments but another host name, so in a container the
+        # value of --host takes the place of the host name. A sync with --once has no
+        # identity, because two runs of a CI pipeline have nothing in common.
         if not once:
             place = f"container-{host}" if in_container else machine
             self.identity = unique_name(f"{place}{path}", place, path)
@@ -69,7 +70,8 @@ class FileSource(Source):
                 " or remove these copies: set --name in a pipeline or a container"
             )
         self._host = host
-        # Do not use the host name (``machine``) with --once, or in a container. For
+        # The host name of the machine on which the services run. With --once or in a
+        # container, our own host name may be the wrong one, so leave this empty. For
         # example, the machine of a CI pipeline runs none of the services.
         self._host_name = "" if once or in_container else machine
         self._urls = () if once or host else urls
@@ -103,7 +105,11 @@ class FileSource(Source):
                 self.changed()
 
     def _place(self, listing: SourceListing) -> None:
-        """Store a listing, and add this machine's names to its local instances."""
+        """Store a listing, and record which instances run on this machine.
+
+        Those instances get this machine's address and host name in their field
+        ``machine``.
+        """
         names = (self._address, self._host_name)
         own = set(map(host_value, filter(None, names)))
         wanted = [
@@ -163,8 +169,10 @@ class FileSource(Source):
                 except Exception as error:
                     notify(error)
                 cost_s = time.thread_time() - began_s
-                # Base the pause on the cheaper of the last two scans. That scan has
-                # usually found no change, and so has parsed no file.
+                # Choose the pause so that scanning an unchanged folder uses
+                # IDLE_CPU_SHARE of a core. To estimate the cost of such a scan, take
+                # the cheaper of the last two scans. That one has usually found no
+                # change, and so has parsed no file.
                 pause_s = min(cost_s, former_cost_s) / IDLE_CPU_SHARE
                 pause_s = min(max(pause_s, LOOK_EACH_S), MAX_PAUSE_S)
                 former_cost_s = cost_s

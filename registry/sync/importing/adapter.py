@@ -43,18 +43,18 @@ class Registrant[D]:
     name: str
     service_id: str
     host: str
-    # The port may have any type, because a port from the earlier registry is not
-    # validated before it is copied.
+    # The port as the source has sent it. It may have any type, because the import does
+    # not validate a port from the earlier registry before it copies the port.
     port: object
-    # Everything that is copied, in the source's format. If it changes, a marked copy is
-    # written again.
+    # All the data that is copied, in the source's format. If the source is Eureka or
+    # Consul, a change of this data makes the import write the copy again.
     details: D
     # A value that changes when the instance registers again, as after a restart of the
     # source.
     stamp: str = ""
     copy_mark: str = ""
     export_mark: str = ""
-    # How long a marked copy lives without a renewal.
+    # How long the copy of a Eureka or Consul instance lives without a renewal.
     lease_s: float = 0.0
     # The time of the last heartbeat, if the API shows it.
     heartbeat: int = 0
@@ -85,8 +85,9 @@ class InstanceList[D]:
     """All instances that the source, or this registry, lists."""
 
     records: dict[Key, Registrant[D]] = field(default_factory=dict)
-    # Values in the source's list, other than the records, that a restart of the source
-    # would change or remove. They help to detect a restart.
+    # Extra values that help to detect a restart of the source, because a restart would
+    # change or remove them. An example is the source's cluster id. They are not copied;
+    # see ``mirror.Sightings`` for their use.
     witnesses: list[str] = field(default_factory=list)
     # One message for each thing that the source has but that cannot be copied.
     gaps: list[str] = field(default_factory=list)
@@ -117,9 +118,9 @@ Clock = Callable[[], float]
 class SourceAdapter[D](Protocol):
     """Reads one kind of source. Its methods raise Refused or Unavailable."""
 
-    # True if a record's ``stamp`` reveals a restart of the source. If False, the loop
-    # needs two lists to rule out a restart, so it reads the second list right after the
-    # first.
+    # True if a restart of the source changes the ``stamp`` of its records. If False,
+    # the loop can rule out a restart only by comparing two lists of instances. It then
+    # reads the second list right after the first, without a pause.
     has_stamps: bool = True
     # If True, the loop ends once requests to this registry have failed for MAX_WAIT_S.
     # If False, the loop keeps running, and applies new lists even while renewals fail.
@@ -132,7 +133,8 @@ class SourceAdapter[D](Protocol):
     why_hidden: str = (
         "they are probably unhealthy there now. Without --follow, run this again"
     )
-    # True while the source's address leads to this registry.
+    # True while requests to the source's URL reach this registry itself, for example
+    # because the source's DNS name now points here.
     leads_here: bool = False
 
     async def read_source(self) -> InstanceList[D]:
@@ -142,11 +144,17 @@ class SourceAdapter[D](Protocol):
         """
 
     async def read_here(self) -> InstanceList[D]:
-        """Return this registry's instances, if the adapter needs them to compare."""
+        """Return this registry's instances, for comparison with the source's.
+
+        An adapter that does not need them returns an empty list.
+        """
         return InstanceList()
 
     async def count_hidden(self) -> int:
-        """Return how many instances the source counts but left out of its last list."""
+        """Return how many instances the source has, but left out of its last list.
+
+        For example, a source may leave out unhealthy instances.
+        """
         return 0
 
     def advice(self, status: int) -> str:
@@ -165,7 +173,12 @@ class MarkingAdapter[D](SourceAdapter[D], Protocol):
     separates: bool
 
     def sharing(self, record: Registrant[D]) -> Registrant[D]:
-        """Return a variant of the record that opts out of exclusive addresses."""
+        """Return the record, changed so that its copy can share its address.
+
+        If addresses are exclusive in this registry, a new service replaces any other
+        service at the same host and port. The returned record has metadata that turns
+        this off for its copy.
+        """
 
     async def cause_of_end(self, record: Registrant[D]) -> str:
         """Return why the copy of a record has ended here; empty if that is unknown."""

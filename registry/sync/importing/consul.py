@@ -1,17 +1,19 @@
 """Consul's API for `registry import`.
 
-The import registers a copy in the way that the service itself would, and on behalf of
-the service's node (`X-Forwarded-For`). So several nodes may use the same service id,
-and each node finds its own copy under that id.
+The import registers a copy in the way that the service itself would. It sends the
+address of the service's Consul node in `X-Forwarded-For`, so that this registry treats
+the request as coming from that node. Several nodes may therefore use the same service
+id, and each node finds its own copy under that id.
 
 Consul does not show how a check is defined. So each check becomes a TTL check with the
-same id, and the import reports its results. The import's outputs begin with
-``OUTPUT_PREFIX``. Any other output comes from the service itself, and shows that it has
-moved here.
+same id, and the import forwards the results that it reads at the source. Each result
+has an output text, which the import begins with ``OUTPUT_PREFIX``. Any other output
+comes from the service itself, and shows that the service has moved to this registry.
 
-A node's checks and maintenance are summarized in one extra check on each copy. That
-check ends with the copy. A separate record for the machine would outlast the import,
-and could keep services that have moved here off the list.
+A node can have checks and a maintenance of its own. They are summarized in one extra
+check on each copy from that node, and this check ends with the copy. The import does
+not create a record for the machine instead. Such a record would outlast the import, and
+could keep services unlisted after they have moved here.
 """
 
 import ipaddress
@@ -54,8 +56,9 @@ TTL_S = 300.0
 # that.
 REMOVE_AFTER_S = 3600.0
 OUTPUT_PREFIX = "at the source"
-# The notes on a copy's checks: REPORTED for TTL checks, which the service reports
-# itself, and STANDS_IN for all others.
+# The values for the field `Notes` of a copy's checks. REPORTED marks a check that is a
+# TTL check at the source, so the service will send its results here once it has moved.
+# STANDS_IN marks all other checks.
 REPORTED = "Reported by `registry import` until the service does it"
 STANDS_IN = "Stands in for a check at the source of `registry import`"
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
@@ -65,8 +68,9 @@ NO_SERVERS = (
     f" {TOKEN_SETTING} must have a token that reads all services and nodes"
 )
 
-# Metadata that opts a copy out of exclusive addresses: it neither replaces other
-# services at its address, nor is replaced by them.
+# Metadata that lets a copy share its host and port with other services. With it, the
+# copy neither replaces them nor is replaced by them, even if addresses are exclusive in
+# this registry.
 _SHARES_ADDRESS = {"registry-exclusive": "false"}
 _OUR_OUTPUTS = (OUTPUT_PREFIX, NOT_REPORTED, no_report_for(TTL_S))
 _MAINTENANCE = "_service_maintenance:"
@@ -161,8 +165,8 @@ class ConsulDetails:
     checks: tuple[Check, ...]
     # The reason for the maintenance; None outside maintenance.
     maintenance: str | None
-    # The IP address on whose behalf the copy is registered: usually that of the
-    # service's node.
+    # The IP address that the import sends in `X-Forwarded-For` when it registers the
+    # copy. This is usually the address of the service's node.
     origin: str = field(compare=False)
     # The datacenter of the service's node.
     datacenter: str = field(default="", compare=False)
@@ -174,10 +178,11 @@ ConsulRecord = Registrant[ConsulDetails]
 class Consul(ApiAdapter[ConsulDetails]):
     """Consul as a source. Call ``read_here`` before any write."""
 
-    # The ids that services have registered here themselves.
+    # The ids of the registrations in this registry that are not copies: their services
+    # have registered directly.
     _own_ids: set[str]
-    # The client address of each existing copy. A copy keeps the address that it was
-    # first registered from.
+    # For each existing copy, the IP address that the import sends in `X-Forwarded-For`.
+    # It stays the address with which the copy was first registered.
     _origins: dict[Key, str]
 
     def advice(self, status: int) -> str:
@@ -185,9 +190,10 @@ class Consul(ApiAdapter[ConsulDetails]):
 
     async def _list_source(self) -> InstanceList[ConsulDetails]:
         listing = await _read(self.there, is_source=True)
-        # Consul silently filters the list for a client without a token. We detect that
-        # because Consul's own service `consul` is then missing. A registry like ours
-        # never lists that service, so skip the test there.
+        # Warn if the list is probably incomplete. Consul silently filters the list for
+        # a client without a token. Its own service `consul`, which we store in
+        # ``witnesses``, is then missing too. Skip this test if the source is another
+        # cluster of this product, which never lists that service.
         if not self.is_like_ours and not listing.witnesses and not listing.gaps:
             listing.gaps.append(NO_SERVERS)
         # Nodes may share an IP address. Give such nodes made-up addresses. Otherwise
@@ -201,7 +207,11 @@ class Consul(ApiAdapter[ConsulDetails]):
         return listing
 
     async def read_source(self) -> InstanceList[ConsulDetails]:
-        """Read the source, and set ``is_elected``, which Consul's API cannot show."""
+        """Read the source, and mark the instances that are elected leaders.
+
+        Consul's API shows the tag ``leader``, but not whether an election has set it.
+        So this asks the source's native API, and sets ``is_elected`` accordingly.
+        """
         listing = await super().read_source()
         # Only a registry like ours has a cluster id, and holds elections.
         if not self._last_id:
@@ -258,9 +268,10 @@ class Consul(ApiAdapter[ConsulDetails]):
         return found
 
     async def _with_id(self, record: ConsulRecord) -> ConsulRecord | None:
-        """Look up the record's id on behalf of its node.
+        """Look up the record's id in this registry, as the record's node would.
 
-        The result may belong to another service that has the same id.
+        The request names the node in `X-Forwarded-For`. The result may be a different
+        service that has the same id.
         """
         path = f"/v1/agent/health/service/id/{_quoted(record.service_id)}"
         headers = _on_behalf_of(self._origins.get(record.key, record.details.origin))
@@ -273,8 +284,9 @@ class Consul(ApiAdapter[ConsulDetails]):
         if copy is None:
             await self._refuse_to_replace(record)
         details, origin = record.details, (copy or record).details.origin
-        # Register a failing copy again. That restarts its REMOVE_AFTER_S timer, so it
-        # is not removed.
+        # If one of the instance's checks is failing, register the copy again even if
+        # nothing has changed. This registry removes a copy that has been failing for
+        # REMOVE_AFTER_S, and registering restarts that timer.
         is_failing = _is_failing(record)
         if copy is None or is_failing or _defined(copy.details) != _defined(details):
             await self._register_copy(details, origin, is_new=copy is None)
@@ -294,10 +306,11 @@ class Consul(ApiAdapter[ConsulDetails]):
         await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
 
     async def _refuse_to_replace(self, record: ConsulRecord) -> None:
-        """Raise Refused if the copy would replace a service's own registration.
+        """Raise Refused if a new copy would replace a real registration.
 
-        That can happen if the service's own registration has no checks. Any new
-        registration with the same id then replaces it.
+        A real registration is one that the service has made here itself. If it has no
+        checks, any new registration with the same id replaces it, and a copy would do
+        so too.
         """
         if record.service_id not in self._own_ids:
             return
@@ -318,9 +331,10 @@ class Consul(ApiAdapter[ConsulDetails]):
         return 0
 
     async def remove(self, copy: ConsulRecord) -> None:
-        """Deregister a copy, after checking that it is still there.
+        """Deregister a copy, after checking that it still exists.
 
-        If the copy is gone, its id may refer to another node's service.
+        If the copy is already gone, its id may now refer to another node's service, and
+        the request would deregister that service.
         """
         found = await self.find(copy)
         if found is None or not found.copy_mark:
@@ -355,11 +369,18 @@ class Consul(ApiAdapter[ConsulDetails]):
     async def _end_maintenance(
         self, record: ConsulRecord, own: ConsulRecord, *, is_listed: bool
     ) -> str:
-        """End the copy's leftover maintenance if the one at the source is over."""
+        """End a copied maintenance after the service has registered here itself.
+
+        ``record`` is the instance as it was copied, and ``own`` is the service's new
+        registration, which may have inherited the copy's maintenance. The maintenance
+        is ended only if the source no longer lists the instance. If it stays, the
+        result is a note for the user.
+        """
         reason = record.details.maintenance
         if reason is None or own.details.maintenance is None or own.key != record.key:
             return ""
-        if not is_listed:  # At the source, the maintenance ended with the registration.
+        # The source no longer has the instance, so the maintenance there is over, too.
+        if not is_listed:
             for origin in (record.details.origin, own.host):
                 with suppress(Refused):
                     await self._set_maintenance(own, None, origin)
@@ -491,7 +512,8 @@ def _record(health: _Health, *, is_source: bool) -> ConsulRecord:
     key: Key = (service.service, service.id, host, str(service.port))
     origins = (node.address, host) if is_source else (copy_mark.partition(" ")[2], host)
     checks = health.checks or []
-    # Machine checks in this registry are not part of the copy.
+    # This registry also shows the checks of the copy's machine, which have no service
+    # id. Leave them out, as they are not part of the copy.
     if copy_mark and not is_source:
         checks = [check for check in checks if check.service_id]
     maintenance = [c for c in checks if c.check_id.startswith(_MAINTENANCE)]
@@ -538,9 +560,11 @@ def _record(health: _Health, *, is_source: bool) -> ConsulRecord:
 
 
 def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
-    """Return a service's own checks, and a check for its node if needed.
+    """Return the checks for a copy: the service's own, and perhaps one more.
 
-    A copy needs at least one check, or it would outlive its instance.
+    The extra check summarizes the checks of the service's node. It is added if one of
+    those is not passing, or if the service has no checks. A copy needs at least one
+    check, or it would stay registered after its instance has ended.
     """
     own: list[Check] = []
     of_node: list[_Check] = []
@@ -574,11 +598,11 @@ def _node_check_id(service_id: str) -> str:
 
 
 def _definition(check: Check) -> dict[str, str]:
-    """Return the definition of a copy's TTL check.
+    """Return the definition of the TTL check that a copy gets for this check.
 
-    If the service itself can report the check, the check starts as critical. A check
-    that starts as passing has an empty output, and that would look like a result that
-    the service has sent.
+    If the check is a TTL check at the source too, it starts as critical here. Starting
+    as passing would leave its output empty. An empty output lacks ``OUTPUT_PREFIX``, so
+    the import would wrongly conclude that the service itself has sent a result.
     """
     return {
         "CheckID": check.id,

@@ -1,4 +1,7 @@
-"""Reads the earlier registry for `registry import`.
+"""Reads the instances of the earlier registry, for `registry import`.
+
+The earlier registry is this product's predecessor, which was written in Rust. This
+module can also read another cluster of this product ("a registry like ours").
 
 ``Earlier`` sends the requests; ``services_in`` and ``found_in`` parse the responses.
 """
@@ -83,7 +86,7 @@ EarlierRecord = Registrant[EarlierDetails]
 
 
 class Earlier(SourceAdapter[EarlierDetails]):
-    """The earlier registry as a source."""
+    """The adapter that reads instances from this product's predecessor."""
 
     has_stamps = False
     gives_up_here = False
@@ -100,8 +103,8 @@ class Earlier(SourceAdapter[EarlierDetails]):
         )
         # How many registrations the last list had.
         self._listed = 0
-        # The number of registrations of each service in the last list. Filled only if
-        # the source is a registry like ours.
+        # The number of registrations of each service in the last list. This is filled
+        # only if the source is another cluster of this product.
         self._addresses: Counter[str] = Counter()
         self._is_like_ours = False
 
@@ -172,9 +175,11 @@ class Earlier(SourceAdapter[EarlierDetails]):
             return 0
 
     async def _count_unlisted_instances(self) -> int:
-        """Count unlisted instances with `GET /why`.
+        """Count the instances that another cluster of this product does not list.
 
-        A registry like ours lists only one instance for each address.
+        Such a source lists only one instance for each address. Its `GET /why` gives a
+        service's full number of instances, so the difference is the number of unlisted
+        ones.
         """
         unlisted = []
 
@@ -188,7 +193,11 @@ class Earlier(SourceAdapter[EarlierDetails]):
         return sum(unlisted)
 
     async def still_has(self, record: EarlierRecord) -> bool:
-        """True if an id still exists, but is hidden by another id at its address."""
+        """True if an id is missing from the source's list, but still registered.
+
+        That can happen if the source is another cluster of this product, which lists
+        only one id for each address. For any other source, the result is False.
+        """
         if not self._is_like_ours:
             return False
         path = f"/instances/{quote(record.service_id, safe='')}"
@@ -325,11 +334,13 @@ def _time(text: str) -> datetime:
 
 
 def without_replaced(found: Collection[EarlierRecord]) -> list[EarlierRecord]:
-    """Leave out each registration that has lost its address to another service.
+    """Return the registrations, except those that another service has replaced.
 
-    Such a registration is dead, but stays listed until it expires. Copying it could end
-    the new service's registration here, if addresses are exclusive
-    (``registration.exclusive_address``).
+    A registration counts as replaced if it has no recent heartbeat, while another
+    service at the same host and port has one. Such a registration is dead, but the
+    source lists it until it expires. If addresses are exclusive in this registry
+    (``registration.exclusive_address``), its copy could end the new service's
+    registration here.
     """
     owning = (one for one in found if one.details.is_fresh and one.port != 0)
     owners = {(one.host, one.port): one.name for one in owning}

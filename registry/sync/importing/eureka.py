@@ -1,8 +1,9 @@
 """Eureka's API for `registry import`.
 
-A copy is the source's own document of the instance, with a mark in its metadata. The
-time of the copy's last heartbeat shows whether the service itself has begun to renew
-the copy.
+To make a copy, the import takes the JSON document that the source shows for an
+instance, adds a metadata key that marks it as a copy, and registers it here. The import
+then watches the time of the copy's last heartbeat. A heartbeat that the import has not
+sent shows that the service itself has begun to renew the copy.
 """
 
 from collections.abc import Iterable
@@ -44,13 +45,16 @@ _NO_OVERRIDE = (None, "UNKNOWN", "UP")
 # Our own `/eureka/` shows this lease length for a registration that never expires.
 _ENDLESS_S = 2**31 - 1
 _NO_LOGIN = 401
-# Metadata that opts a copy out of exclusive addresses: it neither replaces other
-# services at its address, nor is replaced by them.
+# Metadata that lets a copy share its host and port with other services. With it, the
+# copy neither replaces them nor is replaced by them, even if addresses are exclusive in
+# this registry.
 _SHARES_ADDRESS = {"registry.exclusive": "false"}
 
-# The fields that a server writes itself, and that are not copied. `lastDirtyTimestamp`
-# is copied on purpose. If a copy is outdated when its service moves here, the service's
-# heartbeat carries a different timestamp, and the client then registers again.
+# The fields that are not copied, because a Eureka server sets them itself.
+# `lastDirtyTimestamp` is left out of this list on purpose, as copying it repairs
+# outdated copies. When a service moves here, its heartbeat carries its current
+# timestamp. If that differs from the copy's timestamp, the service's Eureka client
+# registers again.
 _NOT_COPIED = (
     "actionType", "isCoordinatingDiscoveryServer", "lastUpdatedTimestamp",
     "overriddenStatus", "overriddenstatus",
@@ -205,8 +209,10 @@ class Eureka(ApiAdapter[EurekaDetails]):
 
     async def write(self, record: EurekaRecord, copy: EurekaRecord | None) -> int:
         if not self.separates and copy is None and record.key not in self._newest:
-            # This id may be a former id of the newest instance at this address. This
-            # registry would then list the copy in place of that newest instance.
+            # Refuse the copy, because the source has a newer registration of this
+            # service at the same address. This id may be left over from an earlier
+            # start of that instance. On its current schema, this registry lists only
+            # one id per address, and would list this copy in place of the newer one.
             raise Refused(HIDDEN)
         instance, override = _registered(record.details), record.details.override
         await self._register(record.key, _marked(instance, COPY_MARK, self.source.name))
@@ -251,9 +257,10 @@ class Eureka(ApiAdapter[EurekaDetails]):
         return ""
 
     async def _is_at_source(self, record: EurekaRecord) -> bool:
-        """True if the source still has the instance.
+        """True if the source still has the instance, or cannot be asked.
 
-        This bypasses the source's cache, which may be older than a restart.
+        This asks for the single instance, which bypasses the source's cache. The cached
+        list may date from before a restart.
         """
         try:
             reply = await self.there.ask("GET", _path(record.key), also=(NOT_FOUND,))
@@ -369,10 +376,11 @@ def _number(port: _Port | int | None) -> int:
 
 
 def _registered(details: EurekaDetails) -> Document:
-    """Return the document to register, including any overridden status.
+    """Return the document with which to register a copy.
 
-    Eureka shows an overridden status in place of the client's own status. The client's
-    own status is then assumed to be UP.
+    If the instance's status is overridden at the source, the document has the override
+    too. Eureka shows the override in place of the status that the client has sent, so
+    we cannot read that status. We then assume that it is UP.
     """
     instance, override = details.instance, details.override
     if not override:

@@ -36,7 +36,8 @@ class _Export[D]:
     # Empty until the source has responded.
     result: str = ""
     note: str = ""
-    # False while it is certain that the source does not have the export.
+    # True if the source has this export, or might have it. If so, the export must be
+    # removed from the source when it is withdrawn.
     may_be_there: bool = False
 
 
@@ -60,7 +61,11 @@ class Exports[D]:
         return sum(export.result == REFUSED for export in self._exports.values())
 
     async def update(self, there: InstanceList[D], here: InstanceList[D]) -> None:
-        """Apply this registry's changes at the source, and renew due exports."""
+        """Bring the exports at the source in step with this registry's instances.
+
+        This registers new and changed instances at the source, removes those that have
+        ended, and renews the exports whose renewal is due.
+        """
         if not self._has_looked:  # Adopt the exports that a killed run left behind.
             self._has_looked = True
             for key, record in there.records.items():

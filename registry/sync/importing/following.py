@@ -162,9 +162,10 @@ class Run[D]:
         raise Unavailable(self._adapter.silence)
 
     async def _keep_copying(self) -> None:
-        # This registry is read only after a new list has come from the source. So when
-        # measuring how long this registry has been silent, count only up to the
-        # source's last response, and not up to the current time.
+        # Give up once this registry has not responded for MAX_WAIT_S. Measure that time
+        # up to the source's last response, and not up to now. We read this registry
+        # only after a new list has come from the source, so a silent source would
+        # otherwise make this registry look silent, too.
         while self._read_s - self._read_here_s < MAX_WAIT_S:
             await asyncio.sleep(TICK_S)
             if not await self._try("this registry", self.copy):

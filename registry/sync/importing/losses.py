@@ -18,9 +18,11 @@ def can_separate(upgrade: Upgrade) -> bool:
 
 
 def is_loss(cause: str, *, is_shared: bool) -> bool:
-    """True if a copy was ended by other copies, not by an operator or a new service.
+    """True if a copy has ended by accident, because other copies pushed it out.
 
-    ``is_shared`` means that the source lists another service at the copy's address.
+    False if an operator or a new service has ended it. ``cause`` is this registry's
+    reason for the end. ``is_shared`` is True if the source lists another service at the
+    copy's address, so that the copy of that service may have replaced this one.
     """
     return kind_of(cause) is CauseKind.DISPLACED or (
         is_shared and kind_of(cause) is CauseKind.REPLACED

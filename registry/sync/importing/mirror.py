@@ -50,13 +50,16 @@ class _Sighting:
 
 
 class Sightings:
-    """Decides from a series of lists which services have left the source.
+    """Compares the source's successive lists, to find the services that have left.
 
-    A source may keep its services only in memory. After a restart it lists none, or the
-    few that have registered again, and the missing services must not be ended for that.
-    So a missing service has left only if there is a witness: another service that was
-    listed before the missing service was last seen, and is still listed. The witness
-    proves that there was no restart, as a restart would also have removed the witness.
+    A service that is missing from a list has not necessarily left. A source may keep
+    its services only in memory, so after a restart it lists none, or the few that have
+    registered again. The copies of the missing services must not be ended in that case.
+
+    So a missing service counts as having left only if a *witness* proves that there was
+    no restart. A witness is another service that is still listed, and was already
+    listed before the missing service was last seen. A restart would have removed the
+    witness, too.
     """
 
     def __init__(self) -> None:
@@ -72,9 +75,10 @@ class Sightings:
         >>> [sightings.add(ids) for ids in ("", "x", "x", "x")]
         [[], [], [], []]
 
-        A list is read in parts, and the source may restart between two parts. So a
-        service has left only if it is missing from two lists in a row, and the second
-        of these lists has a witness (see the class).
+        A service has left only if it is missing from two lists in a row. The second
+        list must also contain a witness: an older service, which proves that the source
+        has not restarted (see the class). One list is not enough, because a list is
+        read in parts, and the source may restart between two parts.
         """
         self._number += 1
         witness_since = self._number
@@ -116,8 +120,9 @@ class Tracked[D]:
     # missing from one of the source's lists, its copy is still renewed.
     has_left: bool = False
     renewed_s: float = 0.0
-    # The value of ``record.stamp`` when the import last saw that the instance had moved
-    # to this registry, or had ended.
+    # Used after the instance has moved to this registry, or its copy has ended. This is
+    # the last ``record.stamp`` that the import saw at that point. If the source later
+    # shows another stamp, the instance has registered there again.
     stamp: str = ""
     # A copy from a former run is not removed before this time. Its service may have
     # moved to this registry, and then needs time to send a heartbeat or a check result.
@@ -125,8 +130,9 @@ class Tracked[D]:
     # True if the copy exists here, but is not listed because another id has its
     # address.
     is_hidden: bool = False
-    # Set while the copy is lost. It holds the circumstances that must change before the
-    # instance is copied again; see ``MarkedMirror._circumstances``.
+    # Set if the copy was lost: this registry accepted it, but it has disappeared. This
+    # is the result of ``MarkedMirror._circumstances`` at that time. The instance is
+    # copied again only after that result has changed.
     lost_under: tuple[bool, str] | None = None
 
 
@@ -174,7 +180,10 @@ class Mirror[D](ABC):
 
     @abstractmethod
     async def _renew(self, tracked: Tracked[D]) -> None:
-        """Renew the lease of a copy, if that is still the job of the import."""
+        """Renew the lease of a copy, unless its service has taken that over.
+
+        A copy that has ended is not renewed either.
+        """
 
     def _track(self, record: Registrant[D]) -> Tracked[D]:
         """Note that the source lists an instance now."""
@@ -199,32 +208,39 @@ class Mirror[D](ABC):
             self._events.append(ImportEvent(tracked.record, tracked.state, note))
 
     def _keep_last_events(self) -> None:
-        """Keep only each instance's last event: it may correct earlier events."""
+        """Drop all unreported events except the last one of each instance.
+
+        A later event can correct an earlier one. For example, a copy may turn out to be
+        lost right after it was written.
+        """
         self._events[:] = {one.found.key: one for one in self._events}.values()
 
 
 class MarkedMirror[D](Mirror[D]):
-    """Keeps copies that are marked in their metadata, and follows the source.
+    """Keeps the copies of Eureka's or Consul's instances up to date.
 
         listed there -> COPIED -+- its service registers, or reports, here -> MOVED
                                 +- it is deregistered here                 -> ENDED
                                 +- the source has ended it                 -> LEFT
 
-    In the diagram, "there" is the source, and "here" is this registry.
+    In the diagram, "there" is the source, and "here" is this registry. A metadata key
+    marks each copy, to tell it from a service's own registration.
 
     The import uses the lists from both registries only to select the instances to
     examine. Before each write, the copy is read again. That way, the import never
     replaces or ends a registration that the service itself has just made.
 
-    An instance that has moved or ended is copied again only if it is missing here and
-    registers again at the source. So if a new service has taken a copy's exclusive
-    address, the import does not bring that copy back.
+    Once an instance is MOVED or ENDED, it is copied again only if it is missing here
+    and registers again at the source. For example, a new service may have replaced a
+    copy by registering at the same address. The import does not bring that copy back.
 
-    A 200 response does not prove that a copy is there: writing the next copy may end or
-    hide it. So new copies are read back before they are reported, and a copy that has
-    vanished gets the state REFUSED.
+    A successful write does not prove that a copy stays, because writing the next copy
+    may end or hide it. So before the import reports new copies to the user, it reads
+    this registry again ("reads them back"). A copy that has vanished gets the state
+    REFUSED.
 
-    A copy has an elected leader's tag only while this run is following the source.
+    The copy of an elected instance has the tag ``leader`` only while this run is
+    following the source.
     """
 
     def __init__(
@@ -234,7 +250,8 @@ class MarkedMirror[D](Mirror[D]):
         self._adapter = adapter
         # The host:port pairs at which the source lists several services.
         self._shared: set[Key] = set()
-        # The instances whose new copy has not been read back yet.
+        # The instances that have just got a new copy. ``_read_back`` still has to check
+        # that this registry lists these copies.
         self._unconfirmed: set[Key] = set()
 
     async def drop_leader_tags(self) -> None:
@@ -330,10 +347,12 @@ class MarkedMirror[D](Mirror[D]):
             self._let_go(tracked, Trigger.ENDED_HERE, f"it was ended here{why}")
 
     def _circumstances(self, tracked: Tracked[D]) -> tuple[bool, str]:
-        """Return what must change before a lost copy is made again.
+        """Return the two facts that decide whether a lost copy is made again.
 
-        If lost copies were made again unconditionally, the copies at one address would
-        keep replacing each other.
+        The first is whether this registry can hold several instances at one address.
+        The second is the record's ``stamp``, which changes when the instance registers
+        again at the source. One of them must change before the import tries again.
+        Otherwise the copies at one address would keep replacing each other.
         """
         return self._adapter.separates, tracked.record.stamp
 
@@ -344,16 +363,19 @@ class MarkedMirror[D](Mirror[D]):
         time_s = self._now_s()
         listed = [*map(_sighted, there.records.values()), *there.witnesses]
         if not self._has_looked:
-            # Count the first list twice, so that its instances can serve as witnesses
-            # (see ``Sightings``) at once. That is safe, because if the source restarts
-            # while the list is read, each instance's ``stamp`` changes.
+            # Add the first list twice (again below). ``Sightings`` rules out a restart
+            # of the source with the help of instances from an earlier list, and this
+            # way it has such instances at once. That is safe: if the source has
+            # restarted while we read the list, each instance's ``stamp`` changes, so
+            # ``Sightings`` sees it as a different instance.
             self._sightings.add(listed)
             self._adopt(e for k, e in here.records.items() if k not in there.records)
         left = set(self._sightings.add(listed))
         records = [one for one in there.records.values() if not one.export_mark]
         self._shared = shared_places(records)
-        # Include this registry's records, because a copy must not replace another copy,
-        # or a service that is registered here.
+        # Find the addresses that several services use, so that the copies there can be
+        # made to share their address. Count this registry's records too, because a copy
+        # must not replace another copy, or a service that is registered here.
         shared = shared_places([*records, *here.records.values()])
         for record in records:
             is_shared = record.place in shared
@@ -412,8 +434,9 @@ class MarkedMirror[D](Mirror[D]):
         elif tracked.is_listed and tracked.stamp != tracked.record.stamp:
             self._advance(tracked, Trigger.BACK_AT_SOURCE)
         elif tracked.is_listed and self._allows(tracked, Trigger.MISSING_HERE):
-            # We cannot tell a stale entry at the source from a service that has moved
-            # back.
+            # The instance has left this registry, but the source still lists it. Either
+            # the source's entry is stale, or the service has moved back to the source.
+            # We cannot tell which, so just tell the user.
             self._apply(tracked, Trigger.MISSING_HERE, ONLY_THERE)
 
     def _may_remove(self, tracked: Tracked[D]) -> bool:
@@ -432,19 +455,20 @@ class MarkedMirror[D](Mirror[D]):
     async def _settle(self, tracked: Tracked[D], local: Registrant[D] | None) -> None:
         """Update one copy, or hand it over if its service has moved here.
 
-        ``local`` is the record with the same key or address in this registry's last
-        list.
+        ``local`` is what this registry's last list showed for the instance: the record
+        with the same key, or else a service's own registration at the same address. It
+        may be None.
         """
         tracked.lost_under = None
         copy = await self._adapter.find(tracked.record)
         if local is not None and local.key != tracked.record.key:
-            # Before schema 9, a copy could be listed in place of the real instance at
-            # its address. So remove the copy.
+            # A different registration is at the copy's address. Before schema 9, this
+            # registry lists only one id per address, so the copy could be listed in
+            # place of that real instance. Remove the copy.
             if (former := copy or tracked.written) and (copy is None or copy.copy_mark):
                 await self._adapter.remove(former)
-            # The local instance is the one that this registry lists at the copy's
-            # address. If the source lists it too, it is not the instance that was
-            # copied.
+            # Find out whose registration ``local`` is. If the source lists its id too,
+            # it is a different instance, which hides the copy.
             if local.key in self._tracked:
                 self._let_go(tracked, Trigger.HIDDEN, losses.HIDDEN)
             else:  # The copy's service has registered here under a new id.
@@ -489,9 +513,9 @@ class MarkedMirror[D](Mirror[D]):
         record = tracked.record
         is_adopted = copy is not None and self._allows(tracked, Trigger.FOUND_HERE)
         if tracked.written is None or copy is None:
-            # Mark the copy to be read back, and do so before the write. The write has
-            # several steps, and may fail halfway if another copy replaces this one
-            # meanwhile.
+            # Remember to check later that this registry lists the new copy. Do so
+            # before the write, because the write has several steps. It may fail halfway
+            # if another copy replaces this one meanwhile.
             self._unconfirmed.add(record.key)
         self._renewed(tracked, await self._adapter.write(record, copy))
         if is_adopted:

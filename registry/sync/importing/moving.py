@@ -93,7 +93,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
         self._warn = warn
         # The host:port pairs at which the source lists several services.
         self._shared: set[Key] = set()
-        # The host:port pairs whose new copy has not been read back yet.
+        # The host:port pairs that have just got a new copy. ``_read_back`` still has to
+        # check that the copies at these addresses exist.
         self._unconfirmed: set[Key] = set()
 
     async def look(
@@ -112,9 +113,10 @@ class EarlierMirror(Mirror[EarlierDetails]):
             await self._end(self._sightings.add(ids), len(ids))
 
     async def _read_back(self) -> None:
-        """Read back all copies at the addresses that have just got a new copy.
+        """Check that writing the new copies has not ended any copy.
 
-        A new copy may have replaced other copies at its address.
+        A new copy may replace other copies at its address. So this looks up all copies
+        at the addresses that have just got a new one.
         """
 
         async def confirm(tracked: Tracked[EarlierDetails]) -> None:
@@ -132,15 +134,21 @@ class EarlierMirror(Mirror[EarlierDetails]):
         self._keep_last_events()
 
     async def _explain_end(self, tracked: Tracked[EarlierDetails], cause: str) -> None:
-        """Decide whether a copy that ended was lost, or was ended on purpose."""
+        """Record and report why a copy has ended in this registry.
+
+        Either an operator or a new service has ended it on purpose, or it was lost:
+        other copies pushed it out, or the cause is unknown. The import looks at a lost
+        copy again after RETRY_REFUSED_S.
+        """
         tracked.written = tracked.heartbeat = None
         is_shared = tracked.record.place in self._shared
         if cause and not losses.is_loss(cause, is_shared=is_shared):
             self._apply(tracked, Trigger.ENDED_HERE, f"ended here: {cause}")
         else:
-            # In our own API, all ids of one service at one address form one instance,
-            # whatever the schema. So the schema matters only if another service
-            # replaced the copy.
+            # The note advises an upgrade if ``separates`` is False. An upgrade can help
+            # only if another service has replaced the copy, so check the schema only
+            # then. It does not help with several ids of the same service at one
+            # address: in our own API, these form one instance on every schema.
             is_replaced = kind_of(cause) is CauseKind.REPLACED
             separates = not is_replaced or await self._separates()
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
@@ -184,7 +192,11 @@ class EarlierMirror(Mirror[EarlierDetails]):
         tracked.written, tracked.heartbeat = record if index else None, index
 
     async def _may_return(self, record: EarlierRecord, state: Living | Gone) -> bool:
-        """True if another service replaced this copy, and the two can now coexist."""
+        """True if a copy that another service has replaced can be made again.
+
+        For that, the source must list several services at the copy's address, and this
+        registry must now be able to hold several instances at one address.
+        """
         return (
             state.service_name == record.name
             and kind_of(state.cause) is CauseKind.REPLACED
@@ -193,9 +205,11 @@ class EarlierMirror(Mirror[EarlierDetails]):
         )
 
     async def _successor(self, record: EarlierRecord) -> str:
-        """Return another service that is registered here at this address, or ''.
+        """Return the name of the service that has taken over the record's address.
 
-        Returns '' if the source also has several services at the address.
+        That is a different service which is registered here at the same host and port.
+        Returns '' if there is none. Also returns '' if the source itself lists several
+        services at that address, as they then just share it.
         """
         if record.place in self._shared or not isinstance(record.port, int):
             return ""
@@ -233,9 +247,11 @@ class EarlierMirror(Mirror[EarlierDetails]):
         tracked.written, tracked.heartbeat = record if index else None, index
 
     async def _undo_revival(self, tracked: Tracked[EarlierDetails]) -> bool:
-        """Deregister a replaced copy that our heartbeat has revived by accident.
+        """Deregister a copy that our heartbeat has brought back by accident.
 
-        That happens if another service replaces the copy just before the heartbeat.
+        Another service may replace the copy just before we send the heartbeat. This
+        registry revives a replaced registration when it gets a heartbeat, so we must
+        end the copy again. Returns True if the copy was deregistered.
         """
         record = tracked.record
         state = await self._state(record)

@@ -65,9 +65,11 @@ class SourceResponse:
 
     @property
     def is_json(self) -> bool:
-        """True if the response is JSON.
+        """True if the response has the content type `application/json`.
 
-        The errors of our `/v1/` and `/eureka/`, and of most proxies, are not JSON.
+        This tells a normal result with an error status, such as Consul's 503 for a
+        critical service, from a real error. The errors of our `/v1/` and `/eureka/`,
+        and of most proxies, are not JSON.
         """
         return self.headers.get("Content-Type", "").startswith("application/json")
 
@@ -80,7 +82,10 @@ class SourceResponse:
 
     @property
     def is_our_refusal(self) -> bool:
-        """True for a problem document of a registry like ours."""
+        """True if this is an error response from this product's native API.
+
+        Such a response has the content type problem+json, and a field "code".
+        """
         is_problem = "problem+json" in self.headers.get("Content-Type", "")
         return is_problem and b'"code"' in self.body
 
@@ -112,7 +117,7 @@ class ApiTransport(HttpTransport):
     _notes_all = False
 
     def send_warnings_to(self, log: WarningLog) -> None:
-        """Send the warnings of all responses to ``log``."""
+        """Collect the warnings in the headers of all responses, in ``log``."""
         self._warnings, self._notes_all = log, True
 
     async def __aenter__(self) -> Self:
@@ -152,9 +157,10 @@ class ApiTransport(HttpTransport):
 
 @dataclass(slots=True)
 class Side:
-    """One side of an import: the source, or the replicas of this registry.
+    """Sends requests to one side of an import: the source, or this registry.
 
-    The client's ``Asker`` does not fit here: it expects our own API's responses.
+    It speaks Eureka's and Consul's APIs, too. The client library's ``Asker`` cannot be
+    used for that, because it expects the responses of our native API.
     """
 
     # The address that responded last comes first, because only that replica is sure to
@@ -270,7 +276,11 @@ class Side:
 
 @dataclass
 class ApiAdapter[D](MarkingAdapter[D]):
-    """The base for Eureka and Consul. The source may also be a registry like ours."""
+    """The base class of the adapters for Eureka and Consul.
+
+    The source may also be another cluster of this product, since we serve both of these
+    APIs. ``is_like_ours`` is then True.
+    """
 
     source: Source
     # ``there`` is the source's Eureka or Consul API. ``root`` is the same server,
@@ -294,7 +304,11 @@ class ApiAdapter[D](MarkingAdapter[D]):
 
     @abstractmethod
     def _our_ids(self, record: Registrant[D]) -> Iterable[str]:
-        """Return the ids that a copy may have in our own API, the most exact first."""
+        """Return the ids under which our native API may know a record's copy.
+
+        They are tried in order, so the most specific id comes first. For Consul, that
+        is the id which also identifies the copy's node.
+        """
 
     @abstractmethod
     def _datacenter_of(self, record: Registrant[D]) -> str:
