@@ -1,7 +1,7 @@
 """Backups and disaster recovery: `registry snapshot` and `registry recover`.
 
-The server's modules are imported inside the functions, because `registry --help` loads
-every command and must stay fast.
+The server's modules are imported inside the functions, so that the command starts
+fast where it does not need them.
 """
 
 import http.client
