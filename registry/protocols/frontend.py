@@ -76,7 +76,11 @@ class Context(ServerContext):
 
     @cached_property
     def old_values(self) -> OldValues:
-        """Tracks the replaced values that streamed responses still need."""
+        """Aborts slow responses that keep outdated key values in memory.
+
+        A large response from the key-value store holds on to its values until the
+        client has read them, even if they are overwritten meanwhile.
+        """
         return OldValues(self.keys)
 
     @cached_property
@@ -96,12 +100,12 @@ class Context(ServerContext):
 
     @cached_property
     def lock_service(self) -> Locks:
-        """Changes and describes locks."""
+        """Takes, renews, releases and breaks locks, and reports their state."""
         return Locks(self, self.barriers)
 
     @cached_property
     def lock_meter(self) -> LockMeter:
-        """Counts and logs locks."""
+        """Counts the changes of locks for the metrics, and logs those changes."""
         return LockMeter(self)
 
     @cached_property
@@ -141,12 +145,16 @@ class MemoryPool(Protocol):
 
 
 class Frontend:
-    """One protocol on one replica. Subclasses leave out what they do not need."""
+    """The base class for serving a protocol, such as DNS, on one replica.
+
+    A subclass overrides just the methods that its protocol needs.
+    """
 
     # The connection limit for the protocol's own ports. It is subtracted from HTTP's
     # limit, because all ports share the limit on open files.
     max_connections = 0
-    # Set by ``start``. Only xDS has a pool.
+    # Tracks the connections on the protocol's own port, and their memory. Only xDS has
+    # such a pool, which it creates in ``start``.
     pool: MemoryPool | None = None
 
     def __init__(self, context: Context) -> None:

@@ -61,9 +61,14 @@ def is_written_back(sent: InstanceDescription) -> bool:
 def formers_of(
     sent: RegistrationRequest, catalog: Catalog, covers: Callable[[str], bool]
 ) -> list[Registration]:
-    """Return the stored registrations that ``sent`` may be based on, likeliest first.
+    """Return the stored registrations in which to look for ``sent``'s secrets.
 
-    ``covers`` returns whether the client may register a service.
+    These are the registrations that the client may have read and is now sending back:
+    those with the same id, and those of the same service at the same address. The
+    likeliest one comes first.
+
+    ``covers(name)`` tells whether the client may register a service. A registration of
+    another service is returned only if ``covers`` allows that service.
     """
     service_id = sent.service_id or ""
     found = [catalog.copies.get(service_id) if sent.copy else None]
@@ -78,7 +83,11 @@ def formers_of(
 def checks_at_address(
     sent: RegistrationRequest, formers: Sequence[Registration]
 ) -> tuple[NamedCheck, ...]:
-    """Return the checks of those ``formers`` that have the same address as ``sent``."""
+    """Return the stored checks that are at the same host and port as ``sent``.
+
+    ``formers`` holds the stored registrations to search, as ``formers_of`` returns
+    them.
+    """
     address = canonical_host(sent.host), sent.port
     here = [one for one in formers if (canonical_host(one.host), one.port) == address]
     return tuple(check for one in here for check in one.checks)
@@ -87,7 +96,13 @@ def checks_at_address(
 def restored(
     sent: RegistrationRequest, formers: Sequence[Registration], warn: Warn
 ) -> RegistrationRequest:
-    """Return a registration without `(hidden)` in its checks. Raises InvalidField."""
+    """Return ``sent`` with each `(hidden)` replaced by the stored secret.
+
+    The secrets are taken from the stored registrations in ``formers``. If no stored
+    secret fits a check, the check becomes a TCP check, and the client gets a warning.
+
+    Raises InvalidField if the checks are too large with their secrets.
+    """
     host = canonical_host(sent.host)
     here = [one for one in formers if canonical_host(one.host) == host]
 
@@ -127,11 +142,16 @@ def may_hold_secret(check: NamedCheck) -> bool:
 def without_moved_secrets(
     request: RegistrationRequest, before: Registration, warn: Warn
 ) -> RegistrationRequest:
-    """Prevent the secrets of stored checks from being sent to a new host.
+    """Keep the secrets of stored checks from being sent to an instance's new host.
 
-    This applies only to checks that are carried over from ``before``, and that the
-    client did not send again. We recognize them by object identity, because a check
-    that was sent again is equal to the stored check, but is a different object.
+    If an instance moves to another host, its checks would send their secrets there. So
+    a check that holds secrets and goes to the instance's host is turned into a TCP
+    check, with a warning.
+
+    This applies only to checks that were carried over from the old registration
+    ``before``, not to checks that the client has sent again. A check that was sent
+    again is equal to the stored check, but is a different object. So we compare the
+    checks by ``id()``.
     """
     if canonical_host(request.host) == canonical_host(before.host):
         return request
@@ -150,18 +170,20 @@ def without_moved_secrets(
 def _names_secret(check: NamedCheck) -> bool:
     """True if a check has a body, or a header or URL part that looks secret.
 
-    A harmless query or header, such as `?full=1` or `Accept`, does not count. A check
-    that has only such harmless parts must stay an HTTP check, because a TCP check would
-    miss HTTP errors.
+    ``without_moved_secrets`` turns such a check into a TCP check when the instance's
+    host changes. A TCP check would miss HTTP errors, so a check must stay an HTTP check
+    if it has only harmless parts. The query `?full=1` or the header `Accept`, for
+    example, do not count as secret.
     """
     has_header = any(is_secret_header(name) for name, _ in check.headers)
     return has_header or bool(check.body) or redact_url(check.path) != check.path
 
 
 def _unnamed_probes(one: InstanceDescription, first: str = "") -> list[tuple[int, str]]:
-    """Return the port and path of the probes in ``check`` and ``health_endpoint``.
+    """Return (port, path) for the probes in ``check`` and ``health_endpoint``.
 
-    ``first`` names the field whose probes come first.
+    If the argument ``first`` is "check", the list begins with the probes of the field
+    ``check``. Otherwise it begins with ``health_endpoint``.
     """
     endpoint = (one.port, one.health_endpoint)
     if (check := one.check) is None:

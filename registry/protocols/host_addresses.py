@@ -112,8 +112,9 @@ class _Host:
     addresses: Addresses | None = None
     # Why the last lookup failed, or empty if it succeeded.
     failure: str = ""
-    # Until when, in event loop time, readers wait for the first lookup. The first
-    # reader that has to wait sets this field.
+    # The deadline, in event loop time, until which ``first_lookups`` waits for this
+    # host's first lookup. The first call that has to wait sets the deadline, and later
+    # calls use the same one.
     awaited_until_s: float | None = None
 
     @property
@@ -136,8 +137,9 @@ class HostAddresses(Listener):
         self._make_resolver = make_resolver
         self._refresh_s = refresh_s
         self._hosts: dict[str, _Host] = {}
-        # Maps an instance's key to the name to resolve, if ``name_of`` returns
-        # something other than the instance's host.
+        # For most instances, we resolve the host itself. But for a remote instance,
+        # ``name_of`` can return another name, such as `db1.node.consul@west`. This maps
+        # the key of such an instance to that name.
         self._renamed: dict[Key, str] = {}
         # Names to look up now, without waiting for the periodic refresh.
         self._urgent: OrderedDict[str, None] = OrderedDict()
@@ -172,7 +174,13 @@ class HostAddresses(Listener):
         }
 
     def name_of(self, host: str, datacenter: str) -> str:
-        """Return the name to resolve for the host of an instance in a datacenter."""
+        """Return the name under which an instance's host is resolved.
+
+        ``datacenter`` is the instance's datacenter, or empty for a local instance. The
+        result is normally ``host`` itself. But if a remote instance's host is a name in
+        our DNS zone, it means a node or service of that other datacenter. The result
+        then has the datacenter's suffix, as in ``db1.node.consul@west``.
+        """
         if datacenter and self.own_zone is not None:
             there = remote_name(host, datacenter)
             return there if self.own_zone.has(there) else host

@@ -30,10 +30,13 @@ class CallerNotes:
         self._unknown = 0
 
     def note(self, asked: Asked) -> None:
-        """Record a query that is not in ``noted``.
+        """Record the sender of a query as a caller of the queried services.
 
-        The rate limit for nonexistent names does not apply to queries for services that
-        exist, or that have lost all their instances.
+        Call this for a query that is not yet in the set ``noted``.
+
+        Queries for nonexistent names are recorded at a limited rate. That limit does
+        not apply if the queried service exists, or if it existed and has lost all its
+        instances.
         """
         zone, (name, kind, client, answer) = self._zone, asked
         if kind not in TYPES:

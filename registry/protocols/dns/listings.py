@@ -22,8 +22,9 @@ _ENTRY_BYTES = 1_024
 # An answer is built from at most this many instances. More would not fit into a
 # message: 64 KiB hold about 4,090 A records.
 MAX_INSTANCES = 4_096
-# A host in our own DNS zone can point to further names. Resolving it follows at most
-# this many names and addresses.
+# An instance's host can be a name in our own DNS zone, such as `db.service.consul`.
+# That name leads to the hosts of other instances, which can again be such names. To
+# resolve one host, we follow at most this many names and addresses.
 MAX_FOLLOWED = 64
 
 # Maps a query type to the lengths of the addresses that it asks for.
@@ -42,8 +43,11 @@ class NamedInstances(NamedTuple):
     names: Names
     # If empty, all instances match.
     tag: str = ""
-    # Which of the service's DNS names was used. An instance is left out if another
-    # service had that name first; see ``name_claims``.
+    # Says which of the service's DNS names the client asked for. The value is a tag for
+    # `TAG.SERVICE`, WHOLE for the service's whole name in front of `.service`, and
+    # SPELLING for the RFC 2782 form `_SERVICE._TAG`. An instance is left out of the
+    # answer if it is blocked from that DNS name, because another service had the name
+    # first. See ``name_claims``.
     claim: str = SPELLING
 
 
@@ -53,19 +57,24 @@ class ServiceRecords:
 
     # None if there is no record of this type.
     records: RecordSet | None
-    # True if no instance has an address yet, but a name server may still resolve one of
-    # their hosts. The answer is then SERVFAIL. One IPv4 or IPv6 address makes this
-    # false for both record types, because nginx and musl ask for both, and drop one
-    # answer if the other is SERVFAIL.
+    # True if we know no IP address of any instance yet, but a name server may still
+    # resolve one of the instances' hosts. The query then gets SERVFAIL.
+    #
+    # If we know one address, whether IPv4 or IPv6, this is false for A queries and for
+    # AAAA queries alike. The reason: nginx and musl send both queries, and if one gets
+    # SERVFAIL, they discard the answer to the other one too.
     is_unknown: bool
-    # The hosts of the instances, up to ``MAX_FOLLOWED``.
+    # The hosts (IP addresses or names) of the instances. At most ``MAX_FOLLOWED`` hosts
+    # are stored here.
     hosts: Hosts = ()
     # `named` has the hosts that are names rather than IP addresses. `resolved` has the
     # addresses of those names, as of version `hosts_version` of `HostAddresses`.
     named: Hosts = ()
     resolved: tuple[Addresses | None, ...] = ()
     hosts_version: int = 0
-    # The result of ``_index_of`` for the services when the records were rendered.
+    # The services' change counter (see ``_index_of``) at the time when the records were
+    # rendered. If the counter has changed since then, the records must be rendered
+    # again.
     index: int = 0
 
     @property
@@ -91,8 +100,9 @@ class Listings:
         self._listings: Cache[_Key, ServiceRecords] = Cache(
             MAX_RECORDS_BYTES, overhead=_ENTRY_BYTES
         )
-        # Each value is (index, tags). It is valid while ``_index_of`` returns that
-        # index.
+        # Caches the tags of services. Each value is a pair: the services' change
+        # counter (see ``_index_of``), and their tags. An entry is valid until that
+        # counter changes.
         self._tags: Cache[Names, tuple[int, frozenset[str]]] = Cache(
             MAX_TAGS_BYTES, overhead=_ENTRY_BYTES
         )
@@ -135,9 +145,10 @@ class Listings:
         if kind not in _ADDRESS_BYTES:
             return _NO_RECORDS
         cached = self._listings.get((hosts, kind))
-        # Compare the addresses themselves instead of ``HostAddresses.version``. If the
-        # node was removed and added again, its host's addresses were dropped in
-        # between.
+        # The cached records are valid if the node's hosts still resolve to the same
+        # addresses. Compare the addresses themselves, and do not rely on
+        # ``HostAddresses.version``: if the node was removed and then added again,
+        # ``HostAddresses`` has dropped the addresses of the node's host in between.
         if cached is not None and self._resolve(cached.named) == cached.resolved:
             return cached
         every = self._resolve(hosts)

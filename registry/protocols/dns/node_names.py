@@ -1,8 +1,12 @@
 """Looks up nodes by DNS name. These are the nodes of Consul's ``catalog/nodes``.
 
-Each instance and each machine record contributes a description of one node. For most
-instances, the node's name and address are simply the instance's host. To save memory,
-these instances are only counted per host.
+Nodes are derived from the instances and the machine records in the catalog. Each of
+those gives a node's name and address, which we call a *description* of the node. One
+node can have many descriptions, for example if many instances run on it.
+
+For most instances, both the node's name and its address are simply the instance's host.
+To save memory, we build no ``Node`` object for such an instance. We just count how many
+of these instances each host has.
 """
 
 from collections import Counter
@@ -31,16 +35,21 @@ from registry.support.names.remote_names import is_remote, link_name
 _NODE = "consul.node"
 _NODE_ADDRESS = "consul.node_address"
 _TAGGED_ADDRESSES = "consul.node_tagged_addresses"
-# The tagged addresses that Consul's DNS prefers, with their lengths in bytes.
+# In Consul, a node can have extra addresses under names such as `lan_ipv4`, called
+# tagged addresses. Consul's DNS prefers these two to the node's main address. Each
+# value is the length of such an address in bytes.
 _PREFERRED = {"lan_ipv4": 4, "lan_ipv6": 16}
 
 
 class Rank(IntEnum):
-    """Decides between descriptions of the same node: the lowest rank wins.
+    """Decides which source wins if several give an address for the same node.
 
-    The order is the same as in our Consul API. If a node was registered with a token
-    for all services, this order stops a token for only some services from changing the
-    node's address.
+    The sources are machine records, instances and replicas. The lowest rank wins, in
+    the same order as in our Consul API.
+
+    The order also protects a node that was registered with a token for all services.
+    That node's record has the lowest rank, so a client whose token covers only some
+    services cannot change the node's address.
     """
 
     RECORD_FOR_ALL = 0
@@ -72,16 +81,19 @@ class NodeNames:
     def __init__(self, catalog: Catalog, hosts: HostAddresses, pacer: Pacer) -> None:
         self._catalog = catalog
         self._hosts = hosts
-        # Maps each instance or machine record to its node. The value is a plain string
-        # if the node's name and address are both the instance's host.
+        # Maps the key of each instance or machine record to the node that it describes.
+        # If the node's name and its address both equal the instance's host, the value
+        # is just that host, as a string.
         self._by_key: dict[InstanceKey, Node | str] = {}
         self._plain: Counter[str] = Counter()
-        # Maps (node name, link) to the different descriptions of that node, and counts
-        # how often each occurs.
+        # Maps a node to its descriptions (``Node`` objects), and counts how many
+        # instances or records give each description. The key is the node's name and its
+        # datacenter suffix, as in ``Node.link``.
         self._described: dict[tuple[str, str], Counter[Node]] = {}
         self._replicas: set[Node] = set()
-        # Finds the parent domains of node names that contain dots. A node of a linked
-        # datacenter, such as west, is stored here as `NAME@west`.
+        # The node names that contain dots. With them we can tell that `example.com`
+        # exists in DNS because there is a node `db.example.com`. A node of another
+        # datacenter is stored here with that datacenter's suffix, as in `NAME@west`.
         self.dotted = DottedNames()
         self.scan = CatalogScan(self._visit, pacer.lane("DNS names"))
         # Each callback gets the name of a node that may have been added, changed or
@@ -146,7 +158,12 @@ class NodeNames:
             self.count(node, -1 if node in former else 1)
 
     def count(self, node: Node | str, change: int) -> None:
-        """Add (``change`` is 1) or remove (-1) one description of a node."""
+        """Add a node's name and address to the index, or remove them.
+
+        ``change`` is 1 to add, and -1 to remove. Several instances or records can
+        describe the same node, so the index counts them. The node exists until the last
+        one is removed.
+        """
         if isinstance(node, str):
             name, link = node, ""
             _add(self._plain, name, change)
@@ -196,10 +213,12 @@ def _node_of(registration: Registration) -> Node | str:
 
 
 def _with_tagged(host: str, tagged_json: str) -> tuple[str, ...]:
-    """Return a node's hosts.
+    """Return a node's main address ``host``, merged with its tagged addresses.
 
-    A tagged IPv4 or IPv6 address replaces the main address if both have the same
-    address family.
+    Tagged addresses are the extra addresses that Consul lets a node have. We use those
+    in ``_PREFERRED``. A tagged IPv4 address replaces ``host`` if ``host`` is an IPv4
+    address too, and likewise for IPv6. Otherwise the tagged address is returned in
+    addition to ``host``.
     """
     try:
         tagged = orjson.loads(tagged_json)

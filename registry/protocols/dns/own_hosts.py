@@ -28,7 +28,10 @@ _POLL_S = 0.05
 
 
 class OwnHosts:
-    """Implements the ``OwnZone`` interface that ``HostAddresses`` uses."""
+    """Resolves hosts that are names in our DNS zone, by reading the catalog.
+
+    ``HostAddresses`` calls this class through the interface ``OwnZone``.
+    """
 
     def __init__(
         self,
@@ -43,10 +46,14 @@ class OwnHosts:
         self._lane = pacer.lane("host addresses")
         self._due: OrderedDict[str, None] = OrderedDict()
         self._has_due = asyncio.Event()
-        # `_labels` maps each host to the DNS labels of all names in its resolution
-        # chain, and `_dependents` is the reverse index. We track labels instead of
-        # service names, because the catalog's content decides which labels of a DNS
-        # name form the service's name.
+        # These two maps tell us which hosts to resolve again after a service or a node
+        # changes. Resolving a host can lead through several DNS names. `_labels` maps
+        # the host to the labels (the parts between the dots) of all those names.
+        # `_dependents` maps each label back to the hosts.
+        #
+        # We track labels instead of service names, because a DNS name alone does not
+        # show which of its labels are the service's name. That depends on which
+        # services exist.
         self._labels: dict[str, tuple[str, ...]] = {}
         self._dependents: dict[str, set[str]] = {}
 
@@ -91,8 +98,9 @@ class OwnHosts:
     def _resolve(self, host: str) -> None:
         way = [host]
         found: set[bytes] = set()
-        # The hosts that we do not resolve from the catalog, and for which no name
-        # server has answered.
+        # The host names that we reach, but whose addresses are unknown. Such a name
+        # must be resolved by a name server instead of from the catalog, and no name
+        # server has answered for it.
         unknown: list[str] = []
         for name in way:  # The list grows during the loop.
             if (labels := self._zone.own_labels(name)) is not None:
@@ -115,9 +123,10 @@ class OwnHosts:
         self.forget(host)
         labels: set[str] = set()
         for name in names:
-            # Leave out the DNS zone and the label `node` or `service` in front of it.
-            # All hosts have these labels, so a change of a service called `node` would
-            # affect every host.
+            # From a name such as `db1.node.consul`, keep just `db1`. Leave out the DNS
+            # zone, and the label `node` or `service` in front of the zone. All hosts
+            # share those labels. If we tracked them, a change of a service that happens
+            # to be called `node` would make us resolve every host again.
             own = self._zone.own_labels(name)
             labels.update(_labels_of(name if own is None else ".".join(own[:-1])))
         self._labels[host] = tuple(labels)

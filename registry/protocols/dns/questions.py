@@ -35,10 +35,12 @@ MAX_FORMS = 1_024
 TAIL_BYTES = 5
 
 _MAX_LABEL_BYTES = 63
-# The highest packet offset of a name's final zero byte (the root label). A name has at
-# most 255 bytes, including that byte.
+# A name ends with a zero byte, called the root label. This is the highest offset in the
+# packet at which that byte may be. The name begins right after the header, and has at
+# most 255 bytes including the zero byte.
 _LAST_ROOT = HEADER_BYTES + 254
-# Flags, the four counts of the header, type and class.
+# The fixed-size fields of a query: the header's flags, the header's four section counts
+# (as 8 raw bytes), and the question's type and class.
 _FORM = struct.Struct("!H8sHH")
 # The header after the id: the flags and the four counts.
 _HEADER = struct.Struct("!2x5H")
@@ -81,9 +83,13 @@ class Form:
 
 
 def read(packet: bytes) -> tuple[bytes, Form] | None:
-    """Return the name and the form; None unless the packet is a plain question.
+    """Parse a query, and return the queried name and the query's other fields.
 
-    The name is in wire format, but in lower case and without the root.
+    The other fields are returned as a ``Form``. The name keeps its wire format, with a
+    length byte before each label. But it is converted to lower case, and its final zero
+    byte is left out.
+
+    Return None if the packet is not a plain question (see the module's docstring).
     """
     size = len(packet)
     if not HEADER_BYTES < size <= MAX_QUESTION_BYTES:
@@ -96,17 +102,20 @@ def read(packet: bytes) -> tuple[bytes, Form] | None:
     form = _form(packet[2:HEADER_BYTES] + packet[at + 1 : at + _UP_TO_OPTIONS_BYTES])
     if form is None or at + form.rest_bytes != size or at > _LAST_ROOT:
         return None
-    # `lower` cannot corrupt the length bytes: they are below 64, and so not capital
-    # letters.
+    # It is safe to call `lower` on the whole name, including the length byte before
+    # each label. A length is below 64, while the capital letters begin at 65, so
+    # `lower` leaves the length bytes unchanged.
     return packet[HEADER_BYTES:at].lower(), form
 
 
 def is_request(packet: bytes) -> bool:
-    """False if a packet is a DNS response, or plain text instead of DNS.
+    """True if a packet looks like a DNS request.
 
-    Text is recognized because its header seems to announce hundreds of questions. Do
-    not reply to either kind of packet: the sender's address may be forged, and a server
-    at that address could keep replying to us forever.
+    Return False for a DNS response, and for plain text. We can recognize text because,
+    when it is read as a DNS header, it seems to announce hundreds of questions.
+
+    Do not reply to a response or to text. The sender's address may be forged to be that
+    of another server. That server could then reply to our reply, and so on forever.
     """
     if len(packet) < HEADER_BYTES:
         return False

@@ -106,7 +106,8 @@ class Renderer:
         self._ttl_s = ttl_s
         self._origin = dns.name.from_text(zone)
         addresses = dns.name.from_text(ADDRESSES_LABEL, self._origin)
-        # In wire format, without compression.
+        # The name `addr.ZONE` in DNS wire format, without compression. The targets of
+        # SRV records end with this name.
         self._addresses = addresses.to_digestable()
         server = f"{SERVER_LABEL}.{zone}."
         self.ns = self._of_apex("NS", server)
@@ -159,15 +160,22 @@ class Renderer:
 def _scale_of(weights: set[float]) -> float:
     """Return the factor by which to multiply instance weights to get SRV weights.
 
-    HAProxy divides SRV weights by 256, so the factor must be large enough for the
-    weights' ratio to survive that. The factor should be no larger than necessary,
-    because large weights hurt nginx: after a failure, an instance regains only one unit
-    of weight per call, and a consistent hash needs 160 points per unit of weight.
+    Two clients have opposite needs:
 
-    Reduce the weights to lowest terms, and let the largest be n. The smallest SRV
-    weight that HAProxy reads as n is 256 (n - 1) + 1. So 1 : 1 stays 1 : 1, and 1 : 3
-    becomes 171 : 513. If HAProxy cannot represent the ratio exactly, the largest weight
-    is scaled to ``MAX_WEIGHT``.
+    - HAProxy divides each SRV weight by 256, and rounds up. The factor must be large
+      enough that the weights still have the same ratio afterwards.
+    - nginx works badly with large weights, so the factor should be no larger than
+      necessary. After a failure, an instance regains only one unit of weight per call.
+      And a consistent hash needs 160 points per unit of weight.
+
+    To find the factor, write the ratio of the weights with the smallest possible whole
+    numbers: 2 : 6 becomes 1 : 3. Call the largest of these numbers n. HAProxy should
+    read the largest SRV weight as n, so that weight must be at least 256 * (n - 1) + 1.
+    For example, 1 : 3 becomes 171 : 513, which HAProxy reads as 1 : 3 again. The
+    weights 1 : 1 stay 1 : 1.
+
+    If HAProxy cannot represent the ratio exactly, the largest weight is scaled to
+    ``MAX_WEIGHT``.
     """
     largest = max(weights)
     for steps in range(1, MAX_WEIGHT // _HAPROXY_STEP + 1):

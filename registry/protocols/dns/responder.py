@@ -14,9 +14,12 @@ from registry.protocols.dns.records import SRV, RecordSet
 from registry.protocols.dns.zone import Lack, Zone
 
 MAX_TCP_BYTES = 65_535
-# If a client accepts UDP answers of at least this size, a truncated SRV answer always
-# starts at the same record. HAProxy uses the instances in the answer as its servers, so
-# if the records rotated, it would replace its servers after every answer.
+# We normally rotate the records from one answer to the next. If an SRV answer is
+# truncated, each answer then holds a different subset of the instances. HAProxy uses
+# that subset as its servers, so it would replace its servers after every answer.
+#
+# We therefore do not rotate a truncated SRV answer over UDP if the client accepts UDP
+# answers of at least this many bytes, as HAProxy does.
 STEADY_BYTES = 4_096
 
 # Takes the packet, the local address at which it arrived, and the client's address.

@@ -20,11 +20,15 @@ _KINDS = {"ns": "ns", "ap": "ap", "dc": "dc", "peer": "dc"}
 
 
 def splits(labels: Labels) -> Iterator[tuple[Labels, str]]:
-    """Yield each possible split as (labels before the scope, datacenter or "").
+    """Yield each way to split a name into its first labels and a final scope.
 
-    A datacenter may have any name, so a name can be split in several ways. The shortest
-    scope comes first. For a name that is only the end of a scope, such as
-    ``ap.west.dc``, the labels before the scope are empty.
+    Each result is a pair: the labels before the scope, and the datacenter that the
+    scope names ("" if it names none). For example, ``web.service.west`` gives the
+    labels ``web.service`` and the datacenter ``west``.
+
+    A datacenter may have any name, so one DNS name can have several such splits. The
+    split with the shortest scope comes first. If the whole name is just the end of a
+    scope, as in ``ap.west.dc``, there are no labels before the scope.
     """
     if labels:
         yield labels[:-1], labels[-1]

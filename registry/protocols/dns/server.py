@@ -25,7 +25,11 @@ MEMBERS_EACH_S = 1.0
 
 
 class DnsServer(Listener):
-    """The DNS server. Register it as a listener while the catalog is still empty."""
+    """The DNS server.
+
+    It learns about services and nodes by listening to the catalog's changes. So add it
+    to the catalog's listeners while the catalog is still empty.
+    """
 
     def __init__(self, context: Context) -> None:
         config, catalog, hosts = context.config, context.catalog, context.hosts

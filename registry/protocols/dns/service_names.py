@@ -52,12 +52,17 @@ class ServiceNames:
         return self._spellings.of(name) and self._spellings.unbarred(name)
 
     def have_claim(self, names: Sequence[str], tag: str, sources: set[str]) -> bool:
-        """True if these services may be returned for the DNS name with this tag.
+        """True if these services are entitled to the DNS name with this tag.
 
-        Return False if another service had that DNS name first. Failover instances from
-        another datacenter get the name only if no local service has it. A local service
-        could still claim the name later, so in this case the possible claimants are
-        added to ``sources``.
+        One DNS name can match two services. For example, ``primary.db`` can be a
+        service of that name, or the tag ``primary`` of the service ``db``. Return False
+        if another service had the DNS name first.
+
+        During a failover, a service's instances come from another datacenter. They get
+        the DNS name only if no local service has it. A local service could still take
+        the name later. So in this case, the names of the services that could take it
+        are added to ``sources``. The cached result is then dropped when one of them
+        changes.
         """
         catalog, claims = self._catalog, self._catalog.claims
         if not is_claimed(names[0], tag) or is_remote(names[0]):
@@ -72,18 +77,22 @@ class ServiceNames:
     def has_bars(self, name: str) -> bool:
         """True if a service with this lower-case name is blocked from some DNS name.
 
-        The result of ``spellings`` then also depends on the other service, which had
-        the DNS name first.
+        A service is blocked if another service had that DNS name first. In that case, a
+        change of the other service can also change what ``spellings`` returns for
+        ``name``. So ``Zone`` does not cache such a result.
         """
         barred = self._catalog.claims.barred
         return any(each in barred for each in self._spellings.of(name))
 
     def meant_by(self, name: str, claim: str) -> Sequence[str]:
-        """Return the services that a name refers to.
+        """Return the services that a name refers to, even if they have no instances.
 
-        If there are none, return the former services with this name, which have lost
-        all their instances. ``claim`` is WHOLE if the name could also be read as
-        ``TAG.SERVICE``, and SPELLING otherwise.
+        Existing services are preferred. If no existing service has this name, return
+        the former services with this name, which have lost all their instances.
+
+        ``claim`` says which right to the name a service must hold (see
+        ``name_claims``). Pass WHOLE if the query could also be read as ``TAG.SERVICE``,
+        and SPELLING otherwise.
         """
         if names := self.spellings(name):
             return names if self.have_claim(names, claim, set()) else ()

@@ -152,7 +152,11 @@ class TcpServer:
     async def _in_turn(
         self, packet: bytes, address: bytes, client: str
     ) -> bytes | None:
-        """Answer a query. If TURN_S is used up, yield to the event loop first."""
+        """Answer a query, without keeping the event loop busy for too long.
+
+        The time spent on answers is added up over all connections. Once the sum reaches
+        ``TURN_S``, we let other tasks run before we answer.
+        """
         async with self._turn:
             if self._spent_s >= TURN_S:
                 self._spent_s = 0.0

@@ -80,13 +80,16 @@ class UdpServer:
         address, source = b"", []
         for level, kind, info in controls:
             if level == socket.IPPROTO_IP:
-                # in_pktinfo: interface, source address for sending, destination
-                # address.
+                # IPv4: `info` is a C struct `in_pktinfo`. It has three fields of 4
+                # bytes: the interface, the source address to use for sending, and the
+                # address that the query was sent to.
                 address = info[8:12]
                 source.append((level, kind, _ANY_INTERFACE + address + address))
             else:
-                # in6_pktinfo: address, interface. Unless the address is link-local, the
-                # answer may leave through any interface.
+                # IPv6: `info` is a C struct `in6_pktinfo`. It has the address that the
+                # query was sent to (16 bytes), and then the interface. For a link-local
+                # address, the answer must leave through that interface. Otherwise any
+                # interface will do.
                 asked = info[:16]
                 address = asked.removeprefix(_MAPPED)
                 interface = info[16:] if asked[:2] == _LINK_LOCAL else _ANY_INTERFACE

@@ -114,8 +114,9 @@ class Zone:
         soa = RecordSet([renderer.soa])
         self._apex = {SOA: soa, ANY: soa, NS: RecordSet([renderer.ns])}
         self._address = lru_cache(_LATEST)(self._render_address)
-        # Returns the labels of a wire-format name without the DNS zone; see
-        # ``relative``.
+        # A cached function that takes a name in DNS wire format, and returns its labels
+        # without our DNS zone: `web.service.consul` gives ("web", "service"). It
+        # returns None for a name outside the zone.
         self.labels = lru_cache(_LATEST)(self._relative_labels)
         self.names: KnownNames[NamedInstances | _Node] = KnownNames()
         # Returns the cached result of ``look_up`` for a name, if it is still valid.
@@ -130,7 +131,10 @@ class Zone:
         return labels[: -len(own)] if labels[-len(own) :] == own else None
 
     def look_up(self, name: bytes, own_address: bytes) -> Meaning:
-        """Resolve a name of our DNS zone after a miss in the cache (``known``)."""
+        """Find out what a name in our DNS zone refers to, such as a service.
+
+        Call this if the cache ``known`` has no entry for the name.
+        """
         labels = self.labels(name)
         if not labels:
             return _Apex()
@@ -162,12 +166,15 @@ class Zone:
         return listing.records or (Lack.UNKNOWN if listing.is_unknown else Lack.NO_DATA)
 
     def tag_and_service(self, name: bytes) -> tuple[tuple[str, ...], str]:
-        """Return a DNS name's labels for the tag and the service, and a kind of claim.
+        """Return the labels of a DNS name that hold the tag and the service's name.
 
-        The labels are empty if the name is not about a service. They may be a tag
-        followed by a service name. They may also all belong to one service name with
-        dots, but only if that service holds the returned kind of claim (see
-        ``name_claims``).
+        For example, ``primary.db.service.consul`` gives the labels ``primary.db``. The
+        labels are empty if the name is not about a service.
+
+        Such labels can be read in two ways: as the tag ``primary`` of the service
+        ``db``, or as one service named ``primary.db``. The second reading counts only
+        if that service holds a claim on the name (see ``name_claims``). The second
+        return value says which kind of claim it needs: WHOLE or SPELLING.
         """
         labels = scopes.without_scope(self.labels(name) or (), (self._datacenter,))
         if is_service := labels[-1:] == (SERVICES_LABEL,):
@@ -177,9 +184,11 @@ class Zone:
         return labels if is_service else (), WHOLE
 
     def tag_in(self, name: bytes, service: str) -> str:
-        """Return the tag in a queried name.
+        """Return the tag that the DNS name ``name`` asks for, or "" if it has none.
 
-        ``service`` is one of the services that ``services_in`` returned for that name.
+        Where the tag ends depends on the service's name, which may contain dots. So
+        pass as ``service`` one of the services that ``services_in`` found for this DNS
+        name.
         """
         labels, claim = self.tag_and_service(name)
         if claim == WHOLE:
@@ -196,12 +205,17 @@ class Zone:
         return ()
 
     def typos_in(self, labels: tuple[str, ...]) -> Sequence[str]:
-        """Return the service name in ``labels`` if it may be a typo, or else ().
+        """Return the queried service name if it may be a typo, or else return ().
 
-        ``labels`` is a result of ``tag_and_service``. A name counts as a typo only if
-        it is a single label, optionally preceded by a tag that a similarly named
-        service has. Longer names are not typos: they come from resolvers' search paths,
-        as in ``example.com.service.consul``.
+        ``labels`` holds the tag and the service's name, as ``tag_and_service`` returns
+        them. We suspect a typo in only two cases:
+
+        - There is a single label, such as ``shpo``.
+        - There is a tag and then a single label, such as ``blue.shpo``, and a service
+          with a similar name has that tag.
+
+        Other names with several labels are not typos. They arise when a resolver
+        appends its search domain to a name, as in ``example.com.service.consul``.
         """
         if len(labels) > 1 and (similar := self._services.similar_to(labels[-1])):
             has_tag = ".".join(labels[:-1]) in self._listings.tags(similar)
@@ -214,15 +228,22 @@ class Zone:
     def own_labels(self, host: str) -> tuple[str, ...] | None:
         """Return a host's labels if it names a service, node or address in our DNS.
 
-        The labels of the datacenter and of our DNS zone are left out. Return None for
-        other hosts, even inside the zone: with the zone ``example.com``, another name
-        server may know ``db.example.com``. ``HOST@west`` is the host of a remote
-        instance, and is resolved as the datacenter west would resolve it.
+        The datacenter and our DNS zone are cut off the end. For example,
+        ``db1.node.consul`` gives the labels ``db1.node``.
+
+        Return None for any other host, even if it is inside our zone. If our zone is
+        ``example.com``, then ``db.example.com`` is none of our names, but another name
+        server may know it.
+
+        ``host`` can have a suffix such as ``@west``. It is then the host of an instance
+        in the datacenter west, and we read it as west would.
         """
         labels = self.relative(tuple(dns_name(plain_name(host)).split("."))) or ()
         datacenters = [datacenter_of(host) or self._datacenter]
-        # A remote instance's host may contain the name of the instance's own
-        # datacenter. If our datacenter has the default name, accept that name too.
+        # A host can name a datacenter, as in `db1.node.west.consul`. We accept the
+        # datacenter that the host's instance belongs to. If our own datacenter still
+        # has the default name (`dc1`), we also accept that name, even in the host of a
+        # remote instance.
         if self._datacenter == UNNAMED:
             datacenters.append(UNNAMED)
         inner = scopes.without_scope(labels, datacenters)
@@ -248,7 +269,12 @@ class Zone:
         return self.relative(labels_of(name))
 
     def _meaning(self, labels: tuple[str, ...], sources: set[str]) -> Meaning:
-        """Resolve a name. Add each service and node that is tried to ``sources``."""
+        """Return what a name's labels refer to, such as a service or a node.
+
+        The names of all services and nodes that we look for are added to the set
+        ``sources``. The cache uses that set to drop the result when one of them
+        changes.
+        """
         found = self._in_datacenter(labels, sources)
         for inner, datacenter in scopes.splits(labels):
             if found is not Lack.NO_NAME:

@@ -90,7 +90,8 @@ def error_response(_request: Request, error: RegistryError) -> web.Response:
         response.headers["WWW-Authenticate"] = 'Basic realm="service-registry"'
         return response
     if isinstance(error, RegistrationChanged | ServiceIdTaken):
-        # Every attempt lost against a concurrent write. Use 503, because
+        # We tried the write several times, but each attempt conflicted with a
+        # concurrent write. The client should retry. Respond with 503, because
         # eureka-js-client retries only after a 5xx.
         status = web.HTTPServiceUnavailable.status_code
     if isinstance(error, NoLeader | TokenUnconfirmed):

@@ -31,7 +31,9 @@ from registry.wire.fields import NAME, SERVICE_ID
 # This annotation key is defined in the catalog's code, because the catalog reads the
 # application name and the VIP addresses from the annotation.
 ANNOTATION = name_claims.EUREKA
-# The prefix of the maintenance reason that marks an override. The status follows.
+# A status override forces a status on an instance, whatever its client reports. We
+# store an override as a maintenance. The maintenance's reason is this prefix plus the
+# status, as in "Eureka's status override: OUT_OF_SERVICE".
 OVERRIDE_REASON = "Eureka's status override: "
 
 _DECODER = msgspec.json.Decoder(Original)
@@ -72,7 +74,11 @@ def short_id_of(registration: Registration) -> str:
 
 
 def may_be_our_id(text: str) -> bool:
-    """False if ``text`` cannot be a result of ``service_id_of``."""
+    """True if ``text`` looks like an id that ``service_id_of`` creates.
+
+    This is a quick test of the text's shape. False means that the text is certainly not
+    such an id, while True means that it may be one.
+    """
     return "~" in text or len(text) - text.rfind("-") == _DIGEST_CHARS_OF_ID + 1
 
 

@@ -21,8 +21,9 @@ from registry.state.catalog import limits
 from registry.support.names.addresses import is_wildcard
 from registry.support.parsing import scalars
 
-# The limit for a service's id. It is low enough for the default check ids, which
-# contain the service's id, to stay within their own limit.
+# The maximum length of a service's id. A check that has no id of its own gets a default
+# id such as `service:SERVICE_ID:2`. This limit leaves room for the added prefix and
+# number, so that the default id does not exceed MAX_CHECK_ID_LENGTH.
 MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(
     f"{checks.ID_PREFIX}:{limits.MAX_CHECKS}"
 )
@@ -172,8 +173,8 @@ def _on_node(sent: Document, node: Node, known_address: str) -> SentService:
     node_address = node.address
     if known_address and (node.skips_update or not node_address):
         node_address = known_address
-    # Fall back to the node's name: registrators that set SkipNodeUpdate send no
-    # address.
+    # If no address of the node is known, use the node's name as the host. Tools that
+    # register services with `SkipNodeUpdate` send no address for the node.
     default_host = node_address or (node.name if is_host(node.name) else "")
     own_host = _host(sent)
     service = _service(sent, "Service", own_host or default_host)

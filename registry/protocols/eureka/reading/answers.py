@@ -1,4 +1,8 @@
-"""Renders each list once for all clients, in paced steps, and caches the result."""
+"""Renders Eureka's lists of instances, and caches the response bodies.
+
+Clients that ask for the same list share one rendering. A rendering runs in small steps,
+with pauses in which other tasks can run.
+"""
 
 import asyncio
 from collections.abc import Callable, Hashable, Iterator
@@ -36,7 +40,9 @@ MAX_LARGE = 2
 # showing old changes.
 DELTA_STEP_S = 10.0
 PIECE_BYTES = 256 * 1024
-# The version in a list for a VIP address. Netflix's server also sends -1 there.
+# Eureka's lists have a version number. A list that was looked up by VIP address
+# (Eureka's virtual host name) gets this value instead of a real version. Netflix's
+# server also sends -1 in such lists.
 NO_VERSION = -1
 
 

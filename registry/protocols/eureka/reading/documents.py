@@ -43,8 +43,10 @@ _ESCAPED_IN_NAME = re.compile(f"^[^{_LETTERS}]|[^{_LETTERS}0-9.-]")
 class Format(Protocol):
     """Renders the parts of a document as JSON or as XML.
 
-    ``instance`` and ``kept`` leave the instance's element open. ``instance_end`` adds
-    the delta action and closes the element.
+    The method ``instance`` renders one instance. ``kept`` does the same, but caches the
+    result in the entry. Both leave the instance's JSON object or XML element open.
+    Append the result of ``instance_end`` to close it. That also adds the field
+    ``actionType``, such as ADDED or DELETED.
     """
 
     content_type: str

@@ -59,8 +59,9 @@ class Names(msgspec.Struct, frozen=True, gc=False):
     secure_vips: str
     # A second instance id that clients may use in URL paths. Usually empty.
     alias: str = ""
-    # The service that had this application name first, if that service belongs to
-    # another token. Usually empty.
+    # Usually empty. It is set if the instance is blocked from its application name:
+    # another service had that name first, and the instance's token may not register
+    # that service. The value is the name of that other service.
     senior: str = ""
     # The datacenter from which a link copied the instance. Empty if it is local.
     datacenter: str = ""

@@ -1,6 +1,9 @@
-"""Selects and orders the instances of a list or a delta. No I/O.
+"""Selects and orders the instances for Eureka's list responses. No I/O.
 
-Each function is a generator that yields wherever other tasks may run.
+A response is either a full list or a *delta*, which has just the recent changes.
+
+Lists can be long, so the functions that build them are generators. Each ``yield`` marks
+a point at which the calling code may pause and let other tasks run.
 """
 
 from collections import Counter
@@ -84,19 +87,22 @@ def whole(state: State, may_read: MayRead) -> Steps[ApplicationList]:
 
 
 def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
-    """List each recently changed instance once, in its current state.
+    """Build a delta: each recently changed instance once, in its current state.
 
-    If the mirror may have missed recent changes, list all instances. After such a
-    delta, the only possible error in the client's list is that it still contains a
-    deleted instance. The client detects that error from the hash code, and fetches the
-    full list.
+    If the mirror may have missed recent changes, the delta includes all instances. It
+    may still lack a deletion, so the client may keep a deleted instance. No other error
+    is possible. The client notices the extra instance because the response's hash code
+    does not match its own list, and then fetches the full list.
 
-    Within each application, deleted instances come after added and modified ones. The
-    reason is how a Java client handles an application that is new to it. The client
-    copies all of that application's instances from the delta, including deleted ones
-    that it has already processed. One exception: an instance at the address of a
-    deleted instance comes after the deletion, because some clients identify instances
-    by address.
+    Within each application, the instances have this order:
+
+    1. Added and modified instances.
+    2. Deleted instances. They come later because of the Java client. When it first
+       meets an application, it copies all of that application's instances from the
+       delta, including deleted ones. A deletion that it had processed before that
+       moment would thus be undone.
+    3. Added or modified instances that have the address of a deleted instance. Some
+       clients identify instances by address, so they must see the deletion first.
     """
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
@@ -179,11 +185,15 @@ def parts[T](items: Sequence[T]) -> Iterator[Sequence[T]]:
 
 
 def rank_of(entry: Mirrored) -> tuple[bool, bool, int]:
-    """Rank instances with the same application and id. Clients get only the highest.
+    """Return a sort key for instances that have the same application and id.
 
-    A local instance ranks above one from another datacenter. If that is a tie, an
-    instance ranks lower if another token's service had the instance's id first. If
-    that is a tie too, the newest instance wins.
+    Clients get only the instance with the highest key. These rules decide, in order:
+
+    1. A local instance beats an instance from another datacenter.
+    2. An instance that got the id that it asked for beats one that got a substitute id.
+       An instance gets a substitute if its id is already in use by a service that was
+       registered with another token.
+    3. The newer instance wins.
     """
     registration = entry.sighting.instance.registration
     is_ours = not entry.names.datacenter
@@ -193,9 +203,11 @@ def rank_of(entry: Mirrored) -> tuple[bool, bool, int]:
 def _shown(
     entries: list[Mirrored], may_read: MayRead
 ) -> Steps[tuple[list[Mirrored], list[Mirrored]]]:
-    """Return one entry for each identity, and the duplicates that were left out.
+    """Return the entries that a client gets, and the duplicates that are left out.
 
-    Two APIs can register the same identity, but clients would count it only once.
+    Entries are duplicates if they have the same application and instance id. That can
+    happen if they were registered through two different APIs. Clients would count them
+    as one instance, so we keep the entry that ``rank_of`` ranks highest.
     """
     shown: dict[Identity, Mirrored] = {}
     hidden: list[Mirrored] = []

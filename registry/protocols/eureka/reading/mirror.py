@@ -103,14 +103,19 @@ class Mirror(Listener):
         # oldest first. The inner keys are ints, because with tuples the garbage
         # collector would have to visit all these dicts.
         self._found: dict[Term, dict[int, Mirrored]] = {}
-        # Deleted entries by their Eureka names, oldest first. They are not stored by
-        # catalog key, because clients know instances only by those names. An instance
-        # can get new names under the same key, or keep its names under a new key.
+        # The recently deleted entries, oldest first. The key is the entry's Eureka
+        # names (application, id and so on), because clients know an instance only by
+        # those names. The catalog's key for the instance would not work here: an
+        # instance can change its Eureka names while its catalog key stays the same, and
+        # the other way round.
         self._deleted: OrderedDict[Names, Mirrored] = OrderedDict()
-        # For each group of instances (see ``_group_of``): the number of listed
-        # instances with a positive weight, and the listed instances with weight 0. As
-        # in DNS, instances with weight 0 are a reserve, used only if the group has no
-        # instance with a positive weight.
+        # These two maps decide whether instances with weight 0 are used. As in DNS,
+        # such instances are a reserve: they are used only if their group has no listed
+        # instance with a positive weight. A group is roughly a service; see
+        # ``_group_of``.
+        #
+        # `_weighted` counts each group's listed instances with a positive weight.
+        # `_reserves` holds each group's listed instances with weight 0.
         self._weighted: dict[str, int] = {}
         self._reserves: dict[str, set[InstanceKey]] = {}
         # Counts our own listed instances for each application and each VIP address.
@@ -118,8 +123,10 @@ class Mirror(Listener):
         # Maps a lookup term, such as an application's name, to the stand-ins (failover
         # instances) that have that name in their own datacenter.
         self._stand_ins: dict[Term, set[InstanceKey]] = {}
-        # The pending work: first the queued changes, then a full scan of the catalog,
-        # and then `_due`.
+        # ``_work`` does three kinds of pending work, in this order. First it applies
+        # the changes of instances that are queued in `_waiting`. Then it continues
+        # `_scan`, which rereads the whole catalog. Last, it recomputes the entries in
+        # `_due`.
         self._waiting: deque[tuple[InstanceKey, Sighting | None]] = deque()
         self._scan: Iterator[None] | None = None
         # The entries to recompute, because entries that they depend on have changed.
@@ -402,9 +409,10 @@ class Mirror(Listener):
 
         app, instance_id = names.identity
         if term_of(By.APP, app) in served:
-            # An instance must have an application name, so rename its application
-            # instead of removing the name. Callers can still find the instance by its
-            # other names.
+            # A local instance already uses this application name, so the failover
+            # instance must give the name up. But every instance needs an application
+            # name, so we rename the application, for example to `SHOP@WEST`. Callers
+            # can still find the instance by its other names.
             app = remote_name(app, names.datacenter).upper()
         entry.names = replace(
             names,
@@ -420,7 +428,12 @@ class Mirror(Listener):
                 del self._stand_ins[term]
 
     def _count(self, key: InstanceKey, entry: Mirrored, change: int) -> None:
-        """Add (1) or remove (-1) an entry in ``_weighted`` or ``_reserves``."""
+        """Update the record of which listed instances an entry's group has.
+
+        ``change`` is 1 if the entry is added, and -1 if it is removed. An instance with
+        weight 0 is recorded in ``_reserves``. Any other listed instance is counted in
+        ``_weighted``.
+        """
         service = _group_of(entry.sighting)
         if _is_reserve(entry.sighting):
             reserves = self._reserves.setdefault(service, set())
@@ -445,9 +458,12 @@ class Mirror(Listener):
 
 
 class RemoteMirror(Mirror):
-    """Follows the services of other datacenters, for clients that ask for regions.
+    """A mirror of the services that were copied from other datacenters.
 
-    It is a separate mirror, so that remote changes cost the other clients nothing.
+    Eureka's clients can ask for the instances of other *regions*, which for us are the
+    linked datacenters. This mirror serves those clients. It is separate from the main
+    mirror, so that changes in other datacenters cause no work for the remaining
+    clients.
     """
 
     def _follows(self, key: InstanceKey) -> bool:
@@ -457,8 +473,9 @@ class RemoteMirror(Mirror):
         return self._remote_keys()
 
     def _recall_deletions(self) -> Iterator[None]:
-        # Recall nothing. Only eureka-js-client needs old deletions, and that client
-        # does not support regions.
+        # Unlike the main mirror, this one does not load old deletions from the
+        # catalog's history. Only eureka-js-client needs those, and that client cannot
+        # ask for regions, so it does not use this mirror.
         return iter(())
 
 
@@ -480,9 +497,11 @@ def _called_terms(names: Names) -> set[Term]:
 
 
 def _group_of(sighting: Sighting) -> str:
-    """Return the key of an instance's group.
+    """Return a key that is equal for the instances that share calls.
 
-    A group consists of the instances that share the calls to one name.
+    We call such instances a group. A group normally consists of the instances whose
+    service has the same name, ignoring letter case. Instances that are blocked from
+    that name form a separate group.
     """
     registration = sighting.instance.registration
     is_barred = registration.bars and barred_by(registration)

@@ -28,9 +28,10 @@ from registry.state.catalog.records import instance_key
 from registry.support.wording.visible import visible
 
 ANSWER_WITHIN_S = 30.0
-# A replica refuses deltas once it has had no leader for this long. The value equals the
-# clients' default polling interval, so by that time the clients have fetched the last
-# change that this replica knows.
+# Once a replica has not heard from a leader for this long, it refuses requests for
+# deltas (lists of recent changes), so that clients switch to another replica. The value
+# equals the clients' default polling interval. So before we refuse them, the clients
+# have had time to fetch the last change that this replica knows.
 DELTAS_WITHOUT_LEADER_S = 30.0
 
 Handler = Callable[[Request], Awaitable[Reply]]
@@ -87,7 +88,9 @@ class Reads:
             async with asyncio.timeout(self._context.config.request_deadline_seconds):
                 await self._mirror.settle()
         except TimeoutError:
-            return None  # The caller responds with 404, and the client registers again.
+            # The write's handler then responds with 404, which makes the Eureka client
+            # register again.
+            return None
         found = [
             entry
             for entry in self._mirror.find(term_of(By.ID, alias))

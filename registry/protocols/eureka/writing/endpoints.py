@@ -27,12 +27,13 @@ from registry.protocols.writes import ROUTINE_WRITE, WRITE, Permissions, by_our_
 from registry.support.wording.redaction import has_hidden
 
 _INSTANCE = "/apps/{app}/{instance_id}"
-# Clients send these query options routinely, so they cause no warning. Where we ignore
-# them, Netflix's server ignores them too, unless the request comes from another Eureka
-# server.
+# Eureka's clients send these query options routinely, so we do not warn about them,
+# even on paths where they have no effect. On those paths, Netflix's server ignores them
+# too, except in requests from another Eureka server.
 _REPEATED = frozenset(("lastDirtyTimestamp", "overriddenstatus", "status"))
-# Do not test whether this replica is partitioned if it has committed a heartbeat within
-# this many seconds.
+# Before a heartbeat, we normally test whether this replica is partitioned. The fast
+# path skips that test if the replica has committed another heartbeat within this many
+# seconds.
 _FRESH_S = 0.1
 # Module-level aliases, because looking up an enum member is slow.
 _DOWN, _REGISTER = EurekaStatus.DOWN, Permission.REGISTER
@@ -64,8 +65,9 @@ class Writes:
 
     async def _register(self, request: Request) -> Reply:
         app = request.match_info["app"]
-        # Set the subject early, so that the audit log and `registry why` have it even
-        # if the body is refused.
+        # Note now which service the request is about, using the application name in the
+        # path. The audit log and `registry why` can then name the service even if the
+        # body is refused.
         subject = request[parse.SUBJECT] = {"name": str(stored.service_name_of(app))}
         noted = partial(warn, request)
         _warn_of_options(request)
@@ -182,7 +184,9 @@ class Writes:
         longer than its interval, and sends the next one to the same replica.
         """
         context = self._context
-        # Test `is_holding` first, because the test for a partition is more expensive.
+        # `is_holding` is true while the registrar has heartbeats waiting in a batch.
+        # That shows that the replica could accept writes a moment ago, so we can skip
+        # the more expensive test for a partition.
         if not context.registrar.is_holding():
             longest_s = context.config.request_deadline_seconds
             refuse_if_partitioned(context.discovery, longest_s)

@@ -82,8 +82,9 @@ class _Object:
         # The field names that the parser has read so far, in lower case.
         self._known = {"@class"}
         pairs = self._sent.items()
-        # Steeltoe sends both overriddenStatus and overriddenstatus, so a null must not
-        # overwrite the other spelling's value.
+        # Leave out null values when lower-casing the field names. Steeltoe (a .NET
+        # client) sends both `overriddenStatus` and `overriddenstatus`. If one of them
+        # is null, it must not overwrite the value of the other.
         self._fields = {key.lower(): item for key, item in pairs if item is not None}
 
     def get(self, key: str) -> object:
@@ -241,12 +242,14 @@ def _override(sent: _Object) -> EurekaStatus | None:
 
 
 def _lease(sent: _Object) -> _Lease:
-    """Parse ``leaseInfo``.
+    """Parse ``leaseInfo``, and compute the TTL of the registration.
 
-    Our lease lasts for the duration that the client sent or for two renewal intervals,
-    whichever is longer. Netflix's server keeps a lease for twice its duration, so some
-    clients renew only once per duration. Without the minimum of two intervals, their
-    leases would expire here.
+    The client sends a lease duration and a heartbeat interval. The TTL is the duration
+    or twice the interval, whichever is longer.
+
+    The duration alone would not be enough. Netflix's server keeps a lease for twice the
+    requested duration, so some clients get away with one heartbeat per duration. Here,
+    the leases of those clients would expire.
     """
     duration_s = sent.seconds("durationInSecs") or DEFAULT_LEASE_S
     said_s = sent.seconds("renewalIntervalInSecs")
@@ -305,10 +308,12 @@ def _original(sent: _Object, lease: _Lease, app_in_path: str, warn: Warn) -> Ori
 
 
 def _ids(sent: _Object, host_name: str, center_name: str) -> tuple[str, str]:
-    """Return the id and the alias of an instance.
+    """Return an instance's id, and its alias (a second id) or "".
 
-    Without ``instanceId``, Netflix's server (``InstanceInfo.getId``) and Spring's
-    (``CloudJacksonJson``) derive different ids, and a client may expect either.
+    If the client sends no ``instanceId``, the server must derive one. Netflix's server
+    (in ``InstanceInfo.getId``) and Spring's server (in ``CloudJacksonJson``) derive
+    different ids, and a client may expect either. So we use Spring's id if the metadata
+    provides one. Netflix's id becomes the alias if it differs from the id that we use.
     """
     said, is_named = sent.text("instanceId"), sent.has_exactly("instanceId")
     if said and is_named:
@@ -334,9 +339,10 @@ def springs_id(host_name: str, metadata: Mapping[str, object]) -> str:
 
 
 def has_springs_id(sent: SentInstance) -> bool:
-    """True if the instance id was derived from the metadata, as Spring's server does.
+    """True if the instance has an alias, and its id is the one that Spring derives.
 
-    Release 0.2.0 uses the alias as the id of such an instance.
+    Spring's server derives that id from the instance's metadata. Release 0.2.0 does not
+    do so: it stores such an instance under the id that is now the alias.
     """
     said = sent.original
     springs = springs_id(said.host_name, sent.metadata)
@@ -397,7 +403,8 @@ def _ports(sent: _Object, warn: Warn) -> tuple[tuple[int, bool], tuple[int, bool
         secure = DEFAULT_SECURE_PORT
         sent.warn("securePort", f"is enabled, but 0: {secure} is used")
     if port and not has_port and not is_secure:
-        # Otherwise this invalid value would become the port of the registration.
+        # The plain port is out of range, and the secure port is disabled. The invalid
+        # number would become the registration's port, so replace it with 0.
         port = 0
         sent.warn("port", f"must be from 0 to {limits.MAX_PORT}: 0 is used")
     return (port, is_enabled), (secure, is_secure)

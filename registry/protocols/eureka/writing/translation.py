@@ -1,9 +1,12 @@
 """Translates a Eureka instance into a registration. No I/O. Raises InvalidField.
 
-If the client sends a status other than UP, the registration gets an extra check that
-fails from the start, and has no probe and no TTL. The instance is therefore unlisted
-from the moment it is registered, whatever its probes find. Our other APIs show the
-instance as ``starting`` until the writer reports that check as failed.
+An instance must not be listed if its client sends a status other than UP. To achieve
+that, we add an extra check to the registration. This check has no probe and no TTL, and
+does not pass. So the instance is unlisted from the moment it is registered, even if its
+other checks pass.
+
+Marking the extra check as failed is a second step, which ``writer.py`` does after the
+registration. Until then, our other APIs show the instance as ``starting``.
 """
 
 from collections.abc import Mapping
@@ -44,8 +47,9 @@ PROBE_ID = "healthCheckUrl"
 # other services at that address, nor is replaced by them.
 EXCLUSIVE_KEY = "registry.exclusive"
 _CONSULS_KEY = "registry-exclusive"
-# The other metadata keys that we read from Eureka's clients contain a dot, so people
-# are likely to write this key with a dot instead of its hyphen.
+# A likely misspelling of the metadata key `EXPECT`, with a dot instead of the hyphen.
+# We warn about it. The mistake is likely because the other metadata keys that we read
+# from Eureka's clients contain a dot.
 _DOTTED_EXPECT = EXPECT.replace("-", ".")
 DEFAULT_WEIGHT = 1
 _URL_FIELDS = [name for name in Original.__struct_fields__ if name.endswith("_url")]
@@ -77,16 +81,23 @@ def request_of(sent: SentInstance, warn: Warn = ignore) -> RegistrationRequest:
         shares_address=_shares_address(metadata, warn),
         service_id=stored.service_id_of(original.app, original.instance_id),
         ttl_seconds=sent.lease_s,
-        # A healthy instance stays healthy. A failed instance must pass its probe again.
+        # An instance with a probe begins as `starting`, and is listed once the probe
+        # passes. The same holds if a failed instance registers again. But if a healthy
+        # instance registers again, the catalog keeps it healthy.
         initial_status=Status.STARTING if probes else Status.HEALTHY,
     )
 
 
 def with_urls_of(former: Registration, said: Original) -> Original:
-    """Return ``said`` with its redacted URLs replaced by the URLs stored in ``former``.
+    """Put the stored secrets back into the URLs that a client has sent.
 
-    This is done only if the host is unchanged, because ``localhost`` in a URL refers to
-    the instance's host.
+    ``said`` is what the client sent, and ``former`` is a stored registration. If a URL
+    in ``said`` is the redacted form of the URL in ``former``, the result has the stored
+    URL instead.
+
+    This is done only if the instance's host is unchanged. A URL can contain
+    ``localhost``, which stands for the instance's host, so with a new host it would
+    point to another machine.
     """
     before = stored.original_of(former)
     if before is None or canonical_host(former.host) != canonical_host(_host(said)):

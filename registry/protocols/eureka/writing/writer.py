@@ -57,8 +57,10 @@ from registry.state.catalog.views import Catalog
 from registry.support.names.remote_names import is_remote
 from registry.wire.fields import invalid
 
-# For this long after a registration, a request with an older `lastDirtyTimestamp`
-# counts as a delayed request, and only renews the lease.
+# Each change that a client sends has a timestamp, `lastDirtyTimestamp`. If that is
+# older than the stored timestamp, the request may have been delayed on its way. We
+# assume so for this long after the last registration. Such a request only renews the
+# lease, and does not overwrite the newer data.
 LATE_WITHIN_S = 30.0
 # A module-level alias, because looking up an enum member is slow.
 _UP = EurekaStatus.UP
@@ -198,11 +200,14 @@ class Writer(BaseWriter):
     async def renew(
         self, last_dirty_ms: int, sender: Sender, *, says_down: bool
     ) -> None:
-        """Renew the lease. Raises UnknownServiceId if the client must register.
+        """Handle a heartbeat by renewing the instance's lease.
 
-        If another service took over the instance's address, the renewal restores the
-        instance. A 404 would make the client register again, which would in turn end
-        the other service's registration.
+        Raises UnknownServiceId (a 404) if the client must register again.
+
+        The instance's registration may have ended because another service registered at
+        the same address. In that case, the heartbeat brings the old registration back.
+        We avoid a 404 here, because the client would then register again, and that
+        would end the other service's registration.
         """
         replaced = None
         if self._living() is None:
@@ -226,7 +231,8 @@ class Writer(BaseWriter):
 
     def confirm(self, last_dirty_ms: int, sender: Sender, *, says_down: bool) -> None:
         """After a renewal, raise UnknownServiceId if the client must register."""
-        # This replica has applied the renewal, so it has also applied all earlier
+        # There is no need to catch up with the leader before reading the catalog. This
+        # replica has just applied the renewal, so it has also applied all earlier
         # writes.
         if not self._is_current(last_dirty_ms, says_down):
             if sender.waited_s and self._living() is None:
@@ -356,7 +362,11 @@ class Writer(BaseWriter):
     def _found(
         self, look_up: Callable[[str], Registration | None] | None = None
     ) -> Registration:
-        """Return the registration that reads show under this application and id."""
+        """Return the registration for the request's application and instance id.
+
+        That is the registration that Eureka's lists show under these names. Raises
+        UnknownServiceId or NotPermitted if there is none that the client may change.
+        """
         for service_id in (self._our_id(), self._identity[1]):
             found = (look_up or self.catalog.registration)(service_id)
             if found and self._is_meant(found) and self.scope.covers(found.name):
@@ -376,10 +386,12 @@ class Writer(BaseWriter):
         return is_ours and stored.identity_of(registration) == self._identity
 
     def _refuse_if_foreign(self) -> None:
-        """Raise NotPermitted if the instance exists, but the token may not change it.
+        """Raise NotPermitted if the instance exists, but is not the client's to change.
 
-        Do not raise if the client has the permission for the instance's application.
-        That client must get a 404, so that it registers again.
+        Call this after a lookup among the client's own services has failed, to choose
+        between 403 and 404. The client gets 403 only if its token may not register the
+        instance's application. A client that has this permission must get a 404, so
+        that it registers again.
         """
         app, instance_id = self._identity
         holders = map(self.catalog.holder, (self.wanted, instance_id))
@@ -394,9 +406,11 @@ class Writer(BaseWriter):
         return found if self.scope.covers(found.name) else None
 
     def _replaced(self) -> Registration | None:
-        """Return the instance's old registration if another service took its address.
+        """Return the instance's registration if another service has displaced it.
 
-        Return None if a heartbeat can no longer restore the registration.
+        A registration is displaced (ended) when another service registers at its
+        address. For some time, a heartbeat can still bring it back. Return None if that
+        is no longer possible, or if the registration was not displaced.
         """
         gone = self.catalog.tombstones.get(self._service_id)
         if gone is None or kind_of(gone.cause) is not CauseKind.REPLACED:
@@ -412,9 +426,11 @@ class Writer(BaseWriter):
         return stored.override_of(self.catalog.maintenance(service_id))
 
     def _unreported(self, status: EurekaStatus) -> str:
-        """Return the id of the check for ``status`` if it is not yet marked failing.
+        """Return the id of the status check if we still have to mark it as failed.
 
-        Otherwise return "".
+        An instance whose client sends a status such as DOWN gets an extra check (see
+        ``status_checks``). A separate command then marks that check as failed. Return
+        "" if that has already happened, or if ``status`` does not need it.
         """
         if status in (EurekaStatus.UP, EurekaStatus.STARTING):
             return ""

@@ -32,8 +32,9 @@ from registry.wire.versions import is_before_0_5
 
 TOPIC = "audit"
 ASK_WITHIN_S = 2.0
-# The size limit for one member's records. It leaves room for the member's
-# `AuditCoverage` within the size limit of an ``AllMembers`` response.
+# The most bytes of audit records that one member sends to the replica that merges them.
+# A message between members may have at most 256 KiB (see ``AllMembers``). The remaining
+# bytes are for the member's `AuditCoverage`, which says how complete its records are.
 MAX_PART_BYTES = 250 * 1024
 
 

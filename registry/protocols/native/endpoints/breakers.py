@@ -42,7 +42,11 @@ from registry.wire.times import time_of
 
 
 def filtered(request: Request) -> Iterable[str]:
-    """Return the service in the query, or all services if it names none."""
+    """Return the services that a client must be allowed to discover for this list.
+
+    If the query names a service, that is the one. Otherwise the rule is the same as for
+    other lists of all services (see ``listed``).
+    """
     name = options.ONE_SERVICE.read(request.query)
     return (name,) if name else listed(request)
 

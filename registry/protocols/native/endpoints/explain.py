@@ -59,8 +59,8 @@ from registry.wire.states import HealthState
 from registry.wire.times import time_of
 
 MAX_HISTORY = 50
-# Matches the beginning of an IP address. An address can also be a valid service name,
-# so this tells the two apart.
+# Matches text that begins like an IP address. A text such as `10.0.0.1` is also a valid
+# service name. If it matches this pattern, `_service_of` treats it as an address.
 _IP = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F:]*:")
 
 READ_ID = Rule(Permission.DISCOVER, is_by_id=True)
@@ -96,8 +96,10 @@ class ExplainApi(Endpoints):
             may_set_policy=may(request, Permission.POLICY, asked),
         )
         if explanation.matched == "nothing":
-            # Without the permission, respond with 403 instead of "no match", because
-            # the query may match something that the client cannot see.
+            # The search covered only what the client may see, so the query could still
+            # match something that is hidden from the client. "No match" might then be
+            # wrong. So respond with 403, unless the client may discover the services
+            # that the query could be about.
             permit(request, Permission.DISCOVER, _service_of(asked))
         sees = seen_by(request)
         known = Dependencies(self._context, self._context.versions, sees)
@@ -131,7 +133,8 @@ class ExplainApi(Endpoints):
         headers = await self._reach(request)
         service_id = await self._service_id(request)
         if (name := self._context.discovery.name_of(service_id)) is not None:
-            # The id may have moved to another service during the wait.
+            # Check the permission again. While we waited to catch up, the id may have
+            # moved to another service, which the client may not be allowed to see.
             permit_found(request, Permission.DISCOVER, name)
         if is_remote(service_id):
             headers |= datacenters.link_headers(self._context, service_id)
@@ -278,7 +281,11 @@ def _line_for(request: web.Request, name: str, line: Transition) -> wire.Transit
 
 
 def _service_of(query: str) -> str:
-    """Return the service that a query may name, or EVERY if it names an address."""
+    """Return the service that the text of a `/why` query could be about.
+
+    If the text looks like a service name, return the text. Otherwise, as for an IP
+    address, it could be about any service, so return EVERY.
+    """
     is_name = ANY_NAME.fullmatch(query) is not None
     return query if is_name and _IP.match(query) is None else EVERY
 
@@ -303,9 +310,11 @@ def _living_body(
     )
     fields = msgspec.to_builtins(living)
     if plans and (plan := plans[0]).is_lenient:
-        # Add the fields of a lenient check as a dict, because a struct needs fixed
-        # field names. One field is named after the kind of check that the client sent,
-        # which may be any text.
+        # A lenient check is our best guess at a check that the registry cannot run
+        # itself. Its response has an extra field that is named after the kind of check
+        # that the client sent, and that name can be any text. A struct needs fixed
+        # field names, so we add the extra fields here, after the struct has been
+        # converted to a dict.
         fields["check"] |= without_secrets(lenient_fields(plan.other, plan.host))
     if instance.registration.check is None:
         # If no check was registered, earlier releases put `check` and `drain` at the

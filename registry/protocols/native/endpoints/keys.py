@@ -38,7 +38,10 @@ READ_SOME_KEYS = Rule(Permission.READ_KEYS)
 
 
 class KeysApi(Endpoints):
-    """Handlers that list keys and sessions, within the client's ``read_keys``."""
+    """Handlers that list keys and sessions.
+
+    The client's permission ``read_keys`` decides which keys it sees.
+    """
 
     subject = "Keys"
 

@@ -84,8 +84,9 @@ class LimitsApi(Endpoints):
         if use.filler_kind == "keys" or (
             use.filler_kind == "sessions" and not is_prefix
         ):
-            # Drop the last character first, so that even a key that ends with `/` is
-            # never shown in full.
+            # Show just the key's first folders, not its last part: `a/b/c` becomes
+            # `a/b/*`. A key such as `a/b/` consists of folders alone, and would be
+            # shown in full. To prevent that, drop the last character before splitting.
             folders = name[:-1].split("/")[:-1][:MAX_LABEL_FOLDERS]
             name = "/".join((*folders, "*")) if folders else ""
         name = visible(name)

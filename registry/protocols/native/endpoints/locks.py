@@ -58,12 +58,12 @@ _OF_HOLDER: Problems = (*problems.WRITE, InvalidField, LockNotHeld)
 
 
 def fenced(request: Request) -> Iterable[str]:
-    """Validate the options for breaking a lock.
+    """Return the services for which breaking a lock needs `admin`: all of them.
 
-    Return the services for which the client needs `admin`, which is all of them. The
-    options are validated before the permission is checked. That helps a client that
-    meant to release a lock but left out its id: it learns of that mistake, instead of
-    being told that it needs `admin`.
+    This function runs before the permission check, and also validates the request's
+    options. That order helps a client that meant to release a lock, but left its id out
+    of the path. Its request looks like a request to break the lock. The client gets an
+    error that explains this mistake, instead of being told that it needs `admin`.
     """
     locks.fence_to_break(request.query)
     return (EVERY,)
@@ -239,11 +239,14 @@ class LocksApi(Endpoints):
         return self._written(context.lock_service.describe(name))
 
     def _shown(self, request: Request, name: str) -> Lock:
-        """Describe a lock, hiding the holder's token name where necessary.
+        """Return a lock's state as this client may see it.
 
-        The name is hidden only for an election, because every reader of the service can
-        see the election. Other locks are visible only to their contenders and to
-        clients that may discover all services.
+        The state includes the name of the holder's token. If the lock is an election,
+        everyone who may read the service can see the lock. So ``token_name_for`` hides
+        the token's name from clients that may not see it.
+
+        For other locks, the name is not hidden. They are visible only to their
+        contenders, and to clients that may discover all services.
         """
         lock = self._context.lock_service.describe(name)
         if not lock.client or not (service := elected_service(name)):
@@ -275,7 +278,12 @@ class LocksApi(Endpoints):
         return read_headers(context.catalog.index, provenance)
 
     def _held(self, request: Request, subject: Subject, position: int) -> Held | None:
-        """Return a ``Held`` if the client has seen ``position`` and must wait."""
+        """Return a ``Held`` to make a blocking query wait, or None to respond now.
+
+        ``position`` is the log position of the last change of ``subject``. The query
+        waits if the index that the client sent shows that it has already seen that
+        change.
+        """
         blocking = options.blocking_options(request.rel_url)
         if blocking is None or not blocking.index or HAS_WAITED in request:
             return None
@@ -289,7 +297,11 @@ class LocksApi(Endpoints):
         return Held((watches, subject), change, blocking.wait_s, is_race)
 
     async def _full_id(self, sent: str, service: str) -> str:
-        """Expand a short id to the full id of one of the service's registrations."""
+        """Return the full id of the service's registration that ``sent`` names.
+
+        A client may send a *short id*, which is a second id of a registration (see
+        ``short_ids.py``). If ``sent`` is not such an id, it is returned unchanged.
+        """
         short_ids = self._context.short_ids
         if short_ids.is_exact(sent, service.__eq__):
             return sent

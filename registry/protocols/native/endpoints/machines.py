@@ -206,7 +206,11 @@ class MachinesApi(Endpoints):
         return _written(machine.name, self._context.catalog.index, ended=ended)
 
     def _warn_of_syncs(self, request: web.Request, machine: Machine) -> None:
-        """Warn if ending a maintenance relists copies of a sync that is not running."""
+        """Warn if some of a machine's instances come from a sync that is not running.
+
+        This is called after the machine's maintenance has ended. That lists those
+        instances again, although their sync is not keeping them up to date.
+        """
         catalog, now_ms = self._context.catalog, self._context.clock.wall_ms()
         copies = filter(None, (each.registration.copy for each in machine.instances))
         for name in sorted({copy.sync for copy in copies}):
@@ -223,8 +227,10 @@ class MachinesApi(Endpoints):
     async def remove(self, request: web.Request) -> web.Response:
         machine, writer, deadline_s = await self._to_write(request)
         if not machine.records:
-            # Search again, among all services that the client may discover. If that
-            # finds a record, the client gets 403 instead of 404.
+            # No record was found among the services that the client may change. Search
+            # again, among all services that it may discover. If a record exists there,
+            # the client should get 403 (not permitted) instead of 404 (unknown
+            # machine).
             machine = await self._find(machine.name, seen_by(request))
         if not machine.records:
             raise UnknownMachine(f"no machine has a record as {machine.name}")
@@ -282,10 +288,13 @@ def _warn_of_remaining(
     what: str,
     verb: str,
 ) -> None:
-    """Warn about the machine's records that were not removed.
+    """Tell the client about the machine's records that its request did not remove.
 
-    Raise NotPermitted instead if no record was removed, and at least one record is
-    beyond the client's permissions.
+    ``seen`` holds the machine's records that were found, and ``gone`` those that were
+    removed. Each remaining record causes a warning.
+
+    But if nothing was removed, and the client lacks the permission for one of the
+    records, the request fails with NotPermitted.
     """
     ids = {record.service_id for record in gone}
     for r in (record.shown.registration for record in seen):

@@ -12,8 +12,9 @@ from registry.protocols.native.problems import Problems
 from registry.wire.advice import ADVICE, COMPLAINTS
 from registry.wire.cluster import Roster, RosterAfterAdding
 
-# These problem codes say why a replica could not join. Adding the replica resolves
-# those problems, so the response does not report them.
+# These codes say that a replica could not join because it is not a member, or is no
+# longer one. Adding the replica as a member solves exactly that. So the response to
+# adding a replica does not report these codes as trouble.
 ENDED_BY_ADDING = frozenset({"removed", "left", "not_a_member"})
 
 _MEMBERS: Problems = (*problems.WRITE, InvalidField, ChangeRefused, AskAnotherMember)

@@ -336,9 +336,10 @@ class PolicyApi(Endpoints):
     def _warn_of_release(
         self, request: web.Request, name: str, written: PolicyWritten
     ) -> None:
-        # Search the policy's history for the canary release that this write replaced.
-        # Looking the release up before the write would be unreliable, because this
-        # replica may have been behind at that time.
+        # Warn if this write has ended a canary release. To find out, look the write up
+        # in the policy's history, and compare the release before it with the release
+        # after it. Reading the policy before the write would be unreliable, because
+        # this replica may have been behind the leader at that time.
         changes = pairwise(self._context.catalog.policies.changes(name))
         releases = {new.at_ms: (old.release, new.release) for old, new in changes}
         for text in ending(*releases.get(written.at_ms, (None, None))):
@@ -352,10 +353,12 @@ class PolicyApi(Endpoints):
         return fast_struct_response(history_of(catalog, name, author), headers)
 
     def _guard_name(self, request: web.Request, name: str) -> None:
-        """Refuse a new policy whose name would divert another service's xDS calls.
+        """Refuse a new policy that would take xDS calls away from another service.
 
-        xDS treats a name as a service as soon as it has a policy, even without
-        instances.
+        In xDS, a name such as ``Shop`` or ``shop:80`` can lead to the service ``shop``.
+        But as soon as such a name has a policy, xDS treats it as a service of its own,
+        even without instances. Calls to that name would then stop reaching ``shop``. So
+        the client must also be allowed to set the policy of ``shop``.
         """
         catalog = self._context.catalog
         if catalog.policies.get(name) is not None:

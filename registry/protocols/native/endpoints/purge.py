@@ -69,7 +69,8 @@ _NUMBERED = re.compile(r"\d(?![^-_./:@ ])|[^-_./:@ \d]*\d[^-_./:@ \d]*\d")
 
 
 class _Item(NamedTuple):
-    # The pattern is matched against ``name``. The preview shows ``label``.
+    # `name` is compared with the name or prefix that the client wants to purge. `label`
+    # is the text that the preview shows for this item.
     name: str
     label: str
     position: int
@@ -279,11 +280,15 @@ class PurgeApi(Endpoints):
                 yield None
 
     def _is_alive(self, lease: Lease, now_ms: int) -> bool:
-        """True if a registration sends heartbeats, passes a check, or is a copy.
+        """True if a registration seems to be in use.
 
-        A registration without checks may have had no chance to show that it is alive,
-        because it has no TTL or is very new. It then counts as alive if its service has
-        callers.
+        That is the case if it sends heartbeats, passes a check, or is a copy made by a
+        sync.
+
+        A registration without checks can show that it is alive only by heartbeats. But
+        if it has no TTL, it need not send any. And if it is very new, its first
+        heartbeat may not be due yet. In these two cases, it counts as alive if its
+        service has callers.
         """
         r = lease.registration
         is_renewed = lease.renewed_at > r.generation and not lease.expired

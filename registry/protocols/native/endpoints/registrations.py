@@ -73,7 +73,8 @@ class RegistrationsApi(Endpoints):
             terms = Terms(registrar.settings, registrar.rules(), may_replace, stored)
             noted, peer = partial(warn, request), request.remote or ""
             wanted = registration.parse(body, noted, peer, terms)
-        # Set the subject here, so the audit log need not parse the body again.
+        # Store the request's service, host and id for the audit log. Otherwise the
+        # audit log would have to parse the body a second time to find them.
         elif grant is not None:
             subject = request[SUBJECT] = {"name": wanted.name, "host": wanted.host}
             if wanted.service_id is not None:

@@ -104,8 +104,8 @@ class ReportApi(Endpoints):
             )
         ):
             return _ONE_ACCEPTED
-        # If the request is refused, the log of refusals takes the service's name from
-        # the body.
+        # Store the body on the request. If the request is refused, the log of refused
+        # requests reads the service's name from the stored body.
         request[parse.BODY] = body
         content_type = request.headers.get("Content-Type", "").partition(";")[0]
         content_type = content_type.strip().lower()

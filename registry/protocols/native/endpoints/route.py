@@ -60,16 +60,22 @@ NO_STORE = {"Cache-Control": "no-store"}
 # The size limit of the cache of serialized round-robin responses, and the estimated
 # overhead of each cached response besides its body.
 MAX_ROTATIONS_BYTES, PICK_BYTES = 32 * 1024 * 1024, 400
-# How often a cached round-robin rotation is checked again. The picker can start to skip
-# an instance, or give it trial calls, without a change of the service's index.
+# How long we use a service's cached round-robin list before we ask the picker whether
+# plain round robin still applies. Watching the service's index is not enough: the
+# picker can start to skip an instance, or to give it trial calls, while the index stays
+# the same.
 PLAIN_FOR_S = 0.1
 
 
 @dataclass(slots=True)
 class _Rotation:
-    """A service's round-robin state, valid for one index of the service.
+    """A service's instances for round robin, and whose turn it is.
 
-    The reply for each instance is serialized when it is first needed.
+    ``index`` is the Raft index of the service's last change. The object is valid until
+    the service changes again.
+
+    The reply for each instance is serialized when it is first needed, and is then
+    cached in ``replies``.
     """
 
     index: int
@@ -204,11 +210,14 @@ class RouteApi(Endpoints):
                 name = picked.service
         except NoAvailableInstance, UnknownService:
             self._count_refusal(request, name)
-            # If the client's zone or filters may be why the pick failed, record the
-            # lookup as unmatched. A retry (`exclude`) is an exception, because that
-            # client has already got an instance. A failure caused only by the policy's
-            # routes is not recorded as unmatched either, because routes are checked
-            # when the service's state is computed.
+            # The pick failed. If the client's own zone or filters may be the cause,
+            # mark the recorded lookup as UNMATCHED, which means "no instance fits what
+            # this caller asks for".
+            #
+            # Do not mark a retry (a pick with `exclude`), because that client has
+            # already got an instance. Do not mark a failure that only the policy's
+            # routes caused either, because the routes are checked anyway when the
+            # service's state is computed.
             if (wanted.zone or not wanted.filters.is_empty) and not wanted.exclude:
                 way += UNMATCHED
             raise

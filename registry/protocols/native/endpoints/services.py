@@ -136,9 +136,11 @@ class ServicesApi(Endpoints):
         if url.raw_query_string:
             known = self._context.discovery.candidates(name, EVERY_INSTANCE).instances
             options.warn_of_ignored_filters(url.query, known, partial(warn, request))
-        # Do not cache the response for a client that applies policies itself. Whether
-        # its lookup counts as a miss depends on the failover policy, so the handler
-        # must record each lookup.
+        # Decide whether the fast path may repeat this response without running the
+        # handler. It may not if the client applies policies itself (`follows`). For
+        # such a client, the service's failover policy decides whether an empty list is
+        # recorded as a failed lookup (see above). So the handler must run for each of
+        # its lookups.
         is_cached = (
             consistency is PLAIN and not follows and self._is_cacheable(name, blocking)
         )
@@ -152,16 +154,18 @@ class ServicesApi(Endpoints):
         if body.index != index:
             headers = self._headers(name, wanted, body.index, blocking)
             headers |= age_headers(provenance)
-        # The service may have changed while a large body was built.
+        # Building a large body takes time, and the service may have changed meanwhile.
+        # Do not cache a body that is already outdated.
         is_cached &= body.index == self._context.discovery.service_index(name)
         source = self._source(name, wanted, body.short or body) if is_cached else None
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
 
     async def _lookup_suffix(self, name: str, wanted: InstanceFilter) -> str:
-        """Return the suffix under which a lookup is recorded.
+        """Return a text that says what a lookup asks for, for the record of callers.
 
-        The suffix normally holds the wanted tags. It is ``UNMATCHED`` if the service
-        has failed over, and no instance fits the filter.
+        The text is appended to the kind of lookup, such as ``READ``. It normally holds
+        the tags that the client asks for. But if the service has failed over, and no
+        instance fits the client's filter, the text is ``UNMATCHED``.
         """
         catalog = self._context.catalog
         if (wanted.labels or wanted.metadata) and name in catalog.failovers.entries:
@@ -184,9 +188,11 @@ class ServicesApi(Endpoints):
     def _source(
         self, name: str, wanted: InstanceFilter, listing: ShortList | Body
     ) -> Source:
-        """Return a ``Source`` with which the fast path can serve this read again.
+        """Return a ``Source``, which tells the fast path how to cache this response.
 
-        The ``Source`` stays valid until a failover of the service begins, ends, or
+        With it, the fast path can answer the same read again without running the
+        handler. The ``Source`` is tied to the datacenter that the service's instances
+        come from. So it stays valid until a failover of the service begins, ends, or
         moves to another datacenter.
         """
         version: Callable[[], int | None]
@@ -198,9 +204,13 @@ class ServicesApi(Endpoints):
         return Source((name, wanted), version, list_now, listing.body_at)
 
     def _version_of_copies(self, name: str, there: str) -> int | None:
-        """Return the cache version of a service that is copied from another datacenter.
+        """Return a number that changes whenever the cached response must be rebuilt.
 
-        Return None while the link is stale, because the age header then keeps changing.
+        This is for a service whose instances are copied from the datacenter ``there``.
+
+        Return None, which means "do not reuse the response", while the link to that
+        datacenter is out of date. The response then has a header with the age of the
+        copies, and that age keeps growing.
         """
         catalog = self._context.catalog
         if link_age_ms(catalog, there, self._context.clock.wall_ms()):
@@ -224,7 +234,10 @@ class ServicesApi(Endpoints):
     async def _held(
         self, request: Request, name: Watched, asked: options.Blocking
     ) -> Held | None:
-        """Return a ``Held`` if a blocking query must wait, or None to respond now.
+        """Decide whether a blocking query must wait for a change.
+
+        Return a ``Held``, which makes the server park the request and call the handler
+        again later. Or return None if the handler should respond now.
 
         Raises the errors of ``Discovery.reach`` and ``Watch.confirm``.
         """
@@ -237,7 +250,9 @@ class ServicesApi(Endpoints):
         own_etag = f'"{context.discovery.cluster_id()[:8]}-'
         if not asked.index:
             return None
-        # If the client's ETag is from another cluster, then so is its index.
+        # If the client's ETag is from another cluster, then the index that it sent is
+        # from that cluster too, and means nothing here. So respond now instead of
+        # waiting.
         if condition != "*" and own_etag not in condition:
             context.new_cluster.note_watcher(request.remote)
             return None
@@ -249,9 +264,10 @@ class ServicesApi(Endpoints):
         return Held((watch, name), partial(watch.next_change, name), asked.wait_s)
 
     def _policy_index(self, name: str) -> int:
-        """Return the index at which the service's policy last changed.
+        """Return the Raft index at which the service's policy last changed.
 
-        The index of a service without instances does not reflect policy changes.
+        Blocking queries need this in addition to the service's own index. If a service
+        has no instances, its own index does not rise when its policy changes.
         """
         return self._context.discovery.policy_position(name) >> POSITION_BITS
 
@@ -262,20 +278,28 @@ class ServicesApi(Endpoints):
         index: int,
         asked: options.Blocking | None = None,
     ) -> dict[str, str]:
-        """Return the headers of a list. ``asked`` holds a blocking query's options.
+        """Return the response headers for a list of a service's instances.
 
-        A blocking client sends the returned index with its next query. For a name
-        without instances, the service's index may be lower than the client's, or 0. If
-        we returned that index, the client's queries would return immediately, again and
-        again. We therefore return the client's own index. The exception is an index
-        that this replica has never reached, which must come from a previous cluster.
+        ``index`` is the Raft index of the list. ``asked`` holds the options of a
+        blocking query, if the request is one.
+
+        One header gives the index that a blocking client sends with its next query. If
+        the service has no instances, ``index`` may be 0, or lower than the index that
+        the client sent. If we returned ``index``, the client's next queries would
+        return immediately, again and again. So in that case we return the client's own
+        index.
+
+        We do not repeat the client's index if this replica has never reached it. Such
+        an index must come from a previous cluster.
         """
         returned = index
         if asked is not None:
             known = asked.index if asked.index <= self._context.discovery.index else 0
             returned = max(index, known, 1)
-            # Raise the returned index to the policy's index only if the list is
-            # current. Otherwise the client could skip a change of the list.
+            # Raise the returned index so that it covers the last change of the policy
+            # too. But do that only if the service has not changed since this list was
+            # built. Otherwise the higher index could also cover a change that the list
+            # lacks, and the client would miss that change.
             if index == self._context.discovery.service_index(name):
                 returned = max(returned, self._policy_index(name))
         headers = {INDEX_HEADER: str(returned), **self._defaults}

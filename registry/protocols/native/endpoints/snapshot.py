@@ -88,10 +88,12 @@ class _Moment:
         return cls(clock.wall_ms() / 1000, clock.now_s())
 
     def seen(self, clock: Clock) -> float:
-        """Return the wall time of this moment.
+        """Return this moment as a Unix time in seconds.
 
-        If the wall clock was adjusted after this moment, the recorded time differs from
-        the time that follows from the moment's age. Return the earlier of the two.
+        Normally that is the recorded ``wall_s``. The time can also be computed in a
+        second way: take the current wall time, and subtract the time that has passed on
+        the monotonic clock. If the two results differ by more than ``CLOCK_SET_S``, the
+        wall clock has been adjusted since this moment. Then return the earlier result.
         """
         by_age_s = clock.wall_ms() / 1000 - (clock.now_s() - self.at_s)
         is_set = abs(by_age_s - self.wall_s) > CLOCK_SET_S
@@ -169,8 +171,9 @@ class SnapshotApi(Endpoints):
                 _log.warning("Snapshot without tokens", who=who, **left_out)
             response = web.StreamResponse(headers=headers)
             response.enable_chunked_encoding()
-            # Do not reuse the connection, because this replica may begin to stop during
-            # the download.
+            # Close the connection after this response, instead of keeping it alive for
+            # another request. This replica may begin to shut down during the download,
+            # when the headers have already been sent.
             response.force_close()
             try:
                 await response.prepare(request)
@@ -202,7 +205,8 @@ class SnapshotApi(Endpoints):
     async def saved(self, request: web.Request) -> web.Response:
         """Record that a client has stored and verified a snapshot.
 
-        Behind a load balancer, the snapshot may have come from another replica.
+        This replica need not be the one that sent the snapshot. Behind a load balancer,
+        the download and this confirmation can reach different replicas.
         """
         if not self._left_out(self._withheld(request)):
             await self._record(_CONFIRMED)

@@ -113,10 +113,11 @@ class SyncsApi(Endpoints):
         ),
     )
     async def report(self, request: web.Request) -> web.Response:
-        """Handle a sync's heartbeat.
+        """Handle a sync's heartbeat, and tell the sender whether it runs the sync.
 
-        If another process is running this sync, the sender is a standby and gets term
-        0.
+        Several processes can be started for the same sync, but one of them runs it at a
+        time. If another process is running the sync, the response has ``term`` 0. That
+        tells the sender that it is a standby.
         """
         _permit(request)
         body = await self._context.read_explained_body(request)
@@ -286,10 +287,12 @@ class SyncsApi(Endpoints):
         refused=(*problems.WRITE, InvalidField, UnknownService),
     )
     async def release(self, request: web.Request) -> web.Response:
-        """Release a reserved name.
+        """End the reservation of a service name, or hand it to a new owner.
 
-        The client needs the permission for the service name, and must also be allowed
-        to run the sync in the path.
+        A sync reserves a service name for the namespace that first uses the name.
+
+        The client needs the permission to register that service. It must also be
+        allowed to run the sync that the path names.
         """
         name = parameters.NAME.read(request)
         to = options.NEW_OWNER.read(request.query) or ""
@@ -305,7 +308,11 @@ class SyncsApi(Endpoints):
         items: Sequence[syncs.Item],
         fence: Fence | None,
     ) -> list[CopyRemark]:
-        """Write copies. If ``fence`` is None, only validate them, for a preview."""
+        """Store the registrations (copies) that a sync has sent.
+
+        ``fence`` identifies the sync's current process and request. It is None for a
+        preview: the copies are then validated, but not stored.
+        """
         context, permissions = self._context, Permissions(request)
         name, deadline_s = parameters.SYNC.read(request), context.deadline_s()
         terms, peer = Terms(context.registrar.settings), request.remote or ""
@@ -433,15 +440,19 @@ class SyncsApi(Endpoints):
 def _waiting(
     request: web.Request, item: syncs.Item, noted: Warn, is_new: bool
 ) -> CopyRemark:
-    """Return the response item for a copy whose instance has registered itself.
+    """Tell a sync that one of its copies is waiting, and is not listed.
 
-    Such a copy is stored, but stays unlisted while the instance's own registration
-    exists. Current clients learn that from the field ``waiting``. Clients of release
-    0.3.0 understand only the error code `self_registered`. However, every released
-    `registry sync` treats any code as a refusal and removes its stored copy, which then
-    could not be listed again later. We therefore send the code only to old clients. If
-    the old client is `registry sync`, it gets the code only if it has no stored copy to
-    remove.
+    A copy waits if its instance has also registered itself. The copy is stored, but
+    stays unlisted while the instance's own registration exists.
+
+    What the response says depends on the client:
+
+    - A current client gets just the field ``waiting``.
+    - A client of release 0.3.0 does not know that field, so it also gets the error code
+      `self_registered`.
+    - An old `registry sync` gets that code only if the copy is new. Every released
+      `registry sync` takes any error code for a refusal, and removes its stored copy.
+      That copy could then not be listed again later.
     """
     remark = CopyRemark(item.service_id, waiting=True)
     # This client sent `machine`, so it also understands `waiting`. Release 0.4.0 added

@@ -116,12 +116,19 @@ class TrafficApi(Endpoints):
 def _hide_remote_share(traffic: ServiceTraffic) -> None:
     """Report a share of 0 for a version that only gets calls through a failover.
 
-    Otherwise `registry canary --steps` of release 0.4.0 would mistake the failover for
-    a promotion. That command reports success if the version being released is not a
-    canary, has a share of the calls, and is the only version with instances.
+    This works around `registry canary --steps` of release 0.4.0. That command concludes
+    that the new version has been promoted if all of these hold:
 
-    The share is hidden only in consistent reads by the `registry` command. The command
-    uses those reads only for decisions, so the tables that it prints are unaffected.
+    - The version is not a canary.
+    - It has a share of the calls.
+    - It is the only version with instances.
+
+    A failover can meet these conditions too, and the command would then wrongly report
+    success.
+
+    We hide the share only in consistent reads by the `registry` command. The command
+    uses those reads only to make decisions, so the tables that it prints still show the
+    real share.
     """
     canary = traffic.canary and traffic.canary.version
     match [one for one in traffic.versions if one.instances]:

@@ -46,8 +46,10 @@ def corrected[AnyRequest: web.BaseRequest](request: AnyRequest) -> AnyRequest:
     path = url.raw_path
     right_path = _trimmed_path(path) if path[-1:] == "/" or path[-3:-2] == "%" else path
     if request.method not in READS and WITHOUT_CONTENDER.fullmatch(url.path):
-        # Keep the slash. Without it, a lock release with an empty id would become the
-        # request that breaks the lock.
+        # The path is `/locks/NAME/`: the client probably meant to append its id, but
+        # the id was empty. Do not remove the final slash. That would turn the release
+        # of a lock into `DELETE /locks/NAME`, which is the request to break the lock by
+        # force.
         return request
     renamed = _renamed(url.query) if url.raw_query_string else None
     if right_path == path and renamed is None:
@@ -106,15 +108,17 @@ def _renamed(
 async def leave_out_wrong_values(
     request: web.Request, handler: Handler
 ) -> web.StreamResponse:
-    """Drop misspelled options whose values are invalid, and handle the request again.
+    """Handle a request. If a corrected option is invalid, retry without it.
 
-    These are the options whose names ``corrected`` has changed. Earlier releases
-    ignored them, so an invalid value must not fail a request that used to succeed.
-    Retrying is safe, because handlers validate all values before they act.
+    ``corrected`` fixes the names of misspelled query options. Earlier releases simply
+    ignored such options, whatever their values were. A request that used to succeed
+    must not fail now because such a value is invalid. So we drop the option, warn the
+    client, and run the handler again. That is safe, because handlers validate all
+    values before they act.
 
-    This middleware runs before the permission check, which must see the request as it
-    is finally handled. For example, if ``service`` is dropped, the request is about all
-    services.
+    This middleware runs before the permission check, so the retry is checked too. That
+    matters because dropping an option can change which permission is needed. For
+    example, without ``service``, a request is about all services.
     """
     respelled = request.get(_RESPELLED)
     while respelled:

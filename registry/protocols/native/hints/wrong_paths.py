@@ -28,8 +28,9 @@ _INSTEAD = {
     ("DELETE", "instances"): _DEREGISTER,
     ("DELETE", "register"): _DEREGISTER,
 }
-# `_INSTEAD` applies only to paths with at most this many segments. Longer paths are
-# about something else, such as a policy.
+# The suggestions in the table above are made only for paths with at most this many
+# segments, such as `/services/shop`. A longer path, such as `/services/shop/policy`, is
+# not an attempt to register or deregister.
 _INSTEAD_SEGMENTS = 2
 
 

@@ -30,9 +30,11 @@ def link_headers(context: Context, name: str) -> dict[str, str]:
 
 
 def oldest_link(context: Context, datacenters: Iterable[str]) -> dict[str, str]:
-    """Return a header with the highest age among the links to these datacenters.
+    """Return a header that says how outdated these datacenters' copies may be.
 
-    Return no header if all links are current.
+    Each datacenter's copies are as old as its link is out of date. The header gives the
+    highest of those ages, in milliseconds. If all the links are up to date, return no
+    header.
     """
     catalog, now_ms = context.catalog, context.clock.wall_ms()
     ages = (link_age_ms(catalog, there, now_ms) for there in datacenters)

@@ -53,7 +53,11 @@ def registered_as(service_id: str, why: Why) -> Instance | None:
 def explained[E: Explained](
     kind: type[E], instance: Instance, why: Why, **more: Any
 ) -> E:
-    """Describe a registration. ``more`` has the fields that ``kind`` adds."""
+    """Build the detailed response object for one registration.
+
+    ``kind`` is the class to build: ``Explained`` or a subclass. Pass the values for a
+    subclass's extra fields as keyword arguments.
+    """
     r = instance.registration
     at_address = why.catalog.count_at(key_of(r))
     return kind(

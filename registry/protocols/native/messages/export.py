@@ -28,13 +28,15 @@ from registry.support.names.remote_names import plain_name
 from registry.wire.fields import FLAG, Kind, invalid, list_schema, text
 from registry.wire.syncs import ExportedAddress, ExportedInstance
 
-# How long a request waits for a change. It is short, so that a link soon notices a dead
-# connection.
+# How long a long-polling export request waits for a change before it gets a response
+# anyway. The wait is short, so that the link (the client in the other datacenter) soon
+# notices if its connection is dead.
 WAIT_S = 5.0
 _CURSOR = text(2_048)
 _CUT_OFF = "cut off by its circuit breaker"
-# The kinds of name claim (see `name_claims`) that concern the service's name, not one
-# of its tags.
+# An instance can be blocked from its service's name or from one of its tags, if another
+# service had that name first (see `name_claims`). These values of `Bar.tag` mean that
+# it is blocked from the service's name.
 _OF_NAME = frozenset((SPELLING, WHOLE, WITH_PORT))
 
 
@@ -87,9 +89,10 @@ class AddressRenderer:
         catalog, name = self._catalog, key[0]
         if (policy := catalog.policies.in_force(name)) is not self._policy:
             self._policy, self._split = policy, ordinary_split(policy.routes)
-        # Compute `is_panic` (all instances are ejected) without regard to our own
-        # failover. Otherwise two datacenters could keep triggering each other's
-        # failover.
+        # If all instances of a service are ejected, they are normally listed anyway
+        # (panic mode). While the service has failed over, we do not list them in this
+        # datacenter. But the export ignores our own failover, and still treats them as
+        # listed. Otherwise two datacenters could keep triggering each other's failover.
         is_panic = catalog.is_all_ejected(name)
         instances = catalog.instances_at(key)
         found = (_instance(one, self._split, is_panic=is_panic) for one in instances)
@@ -129,8 +132,9 @@ def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
     body = {"name": name, "host": r.host, "port": r.port, "weight": r.weight}
     metadata = r.metadata
     if implied := implied_metadata(r):
-        # Leave out the implied metadata if adding it would exceed the limits, because
-        # the other datacenter would then refuse the copy.
+        # The instance's checks can reveal its scheme or protocol. A copy has no checks,
+        # so we add these facts to the metadata. But skip that if the metadata would
+        # then exceed its limits, because the other datacenter would refuse the copy.
         with suppress(InvalidField):
             metadata = by_our_rule("metadata", {**implied, **metadata}, "metadata")
     more = {"tags": tags, "metadata": metadata, **labels_of(r)}
@@ -138,10 +142,10 @@ def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
 
 
 def leader_fields(copy: Registration) -> dict[str, object] | UnsetType:
-    """Return the fields that a link needs in order to rewrite a copy.
+    """Return what a link needs to write a copy again without the tag ``leader``.
 
-    The link uses them to remove the copy's tag ``leader``. Return UNSET if the copy
-    lacks that tag, or is not from another datacenter.
+    These are the copy's registration, status and annotations. Return UNSET if the copy
+    does not have that tag, or is not from another datacenter.
     """
     if not copy.datacenter or not any(map(is_leader_tag, copy.tags)):
         return UNSET

@@ -128,8 +128,8 @@ def _only_one(given: list[str], *_: object) -> str | None:
     return (given[0] or None) if len(given) == 1 else None
 
 
-# A filter value that is too long is not an error here, although it is for picks. It
-# just matches nothing.
+# The options that filter a list of instances. A value that is too long simply matches
+# no instance. (In a request for a pick, such a value is an error.)
 FILTERS: tuple[Option[Any], ...] = (
     Option(
         "status",
@@ -156,7 +156,11 @@ UNCHANGED = Header(
 
 
 def service_options(url: URL) -> tuple[InstanceFilter, Consistency]:
-    """Parse the options of ``GET /services/{name}``. Defaults: HEALTHY and PLAIN."""
+    """Parse the filter and the consistency of ``GET /services/{name}``.
+
+    Without options, the filter selects the healthy instances (``HEALTHY``), and the
+    read has no special consistency requirement (``PLAIN``).
+    """
     if not url.raw_query_string:
         return HEALTHY, PLAIN
     return instance_filter(url, default_status="healthy"), consistency(url)
@@ -168,8 +172,9 @@ def instance_filter(url: URL, *, default_status: str) -> InstanceFilter:
     status = _STATUSES[found.pop("status", default_status)]
     labels = tuple((name, found.pop(name)) for name in LABEL_NAMES if name in found)
     wanted = InstanceFilter(status, labels=labels, **found)
-    # For a common filter, return the shared object, because the responses for that
-    # object are cached.
+    # If the filter equals HEALTHY or EVERY, return that constant instead of the new
+    # object. The responses for these two filters are cached, and the cache recognizes
+    # the filters with `is`.
     return _CACHED.get(wanted, wanted)
 
 
@@ -418,7 +423,11 @@ _NO_ID = ("null", "undefined")
 
 
 def watched_options(url: URL) -> tuple[frozenset[str] | None, Consistency]:
-    """Parse the options of ``GET /events``. The names are None for all services."""
+    """Parse the options of ``GET /events``.
+
+    Return the names of the services to watch, and the requested consistency. Instead of
+    the names, return None if the client watches all services.
+    """
     names, wanted = WATCHED.read(url.query), consistency(url)
     if wanted.stale:
         raise invalid("stale", "is only possible for plain reads")

@@ -175,10 +175,12 @@ def rollback(body: bytes, warn: Warn = ignore) -> tuple[str | None, bool]:
 
 
 def policy_undo(body: bytes, warn: Warn = ignore) -> tuple[int, int | None]:
-    """Parse the body of an undo.
+    """Parse the body of a request to restore an earlier policy.
 
-    Return the position of the policy to restore, and the position that the client
-    believes to be the newest.
+    Each version of a policy is identified by its position in the Raft log. Return two
+    such positions: that of the version to restore, and that of the version that the
+    client believes to be the current one. The second is None if the client did not send
+    it.
     """
     sent, _ = _KNOWN_OF_UNDO.renamed(optional_object(body), warn)
     found = Reading(sent).values(_POLICY_UNDO)

@@ -12,10 +12,14 @@ from registry.support.names.parts import Part
 
 
 def part_of(request: Request) -> Part | None:
-    """Return the services that a list may show; None if the client gets them all.
+    """Return the services that a list is limited to, or None for no limit.
 
-    Raises NotPermitted if the client may discover no service, because an empty list
-    would suggest that nothing is wrong.
+    The list is limited if the client sends `?permitted`, and may discover some services
+    but not all.
+
+    If the client may discover no service at all, raise NotPermitted. We do not return
+    an empty list, because an empty list of outages, for example, would suggest that
+    nothing is wrong.
     """
     grant = judged_grant(request)
     patterns = grant.patterns(Permission.DISCOVER) if grant else ()

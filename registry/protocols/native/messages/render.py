@@ -104,8 +104,10 @@ def cause_fields(cause: str, status: str = "") -> dict[str, Any]:
     ``status`` is the status that the cause has led to.
     """
     kind = kind_of(cause)
-    # `kind_of` goes by the text, and a drain whose reason is "time limit reached" has
-    # the same text as the end of a drain. The status tells the two apart.
+    # `kind_of` guesses the kind from the cause's text. If someone drains an instance
+    # and gives the reason "time limit reached", the text is the same as when a drain
+    # ends. But the instance is then still draining, so this cause must be the start of
+    # a drain.
     if kind is CauseKind.UNDRAINED and status == Status.DRAINING:
         kind = CauseKind.DRAINED
     return {"cause": cause, "cause_kind": kind}

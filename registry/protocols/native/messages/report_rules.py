@@ -61,9 +61,10 @@ MAX_FIRST_TRIES = GROUPS + 1
 MIN_STATUS, MAX_STATUS = 100, 599
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
-# The fields that mark a report of several calls. The report of a single call must not
-# have any field of `COUNTED`. It may have the other four fields, because release 0.5.0
-# ignored them in such a report.
+# These fields show that a report is about several calls. If the report is explicitly
+# about a single call, the five fields in `COUNTED` are refused. The four extra fields
+# (`given_up`, `hung`, `overdue` and `waiting`) are tolerated there, because release
+# 0.5.0 ignored them in such a report.
 _COUNTED = frozenset((*COUNTED, "given_up", "hung", "overdue", "waiting"))
 UNKNOWN_REPORTER = "unknown"
 NDJSON = "application/x-ndjson"
@@ -259,10 +260,11 @@ _decode_success = msgspec.json.Decoder(Success).decode
 
 
 def success(line: bytes) -> Success | None:
-    """Decode the report of one successful call on a fast path.
+    """Quickly decode a line that reports one successful call.
 
-    Return None for any other line, which must then go through ``report``. For an
-    instance that exists in the catalog, both ways give the same result.
+    Return None for any other line. The calling code must then parse the line with the
+    slower, general function ``report``. If the reported instance exists in the catalog,
+    this shortcut leads to the same result as ``report`` would.
     """
     try:
         sent = _decode_success(line)
@@ -301,10 +303,12 @@ _decode_success_reports = msgspec.json.Decoder(_SuccessReports).decode
 
 
 def successes(body: bytes, content_type: str) -> list[Report]:
-    """Decode our library's usual report, which has only successes, on a fast path.
+    """Quickly decode a body whose reports contain only successful calls.
 
-    For such a body, the result equals that of ``parsed``. For any other body, the
-    result is empty.
+    Our client library usually sends such a body. The result is the same as with the
+    slower, general function ``parsed``.
+
+    For any other body, return an empty list. The calling code must then use ``parsed``.
     """
     if content_type == NDJSON:
         return []
