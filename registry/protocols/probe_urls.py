@@ -51,7 +51,12 @@ def requesting(check: NamedCheck, text: str, field: str, own: Address) -> NamedC
 
 
 def with_alias(check: NamedCheck, text: str, own: Address) -> NamedCheck:
-    """Record the URL's original host in the check, if ``requesting`` replaced it."""
+    """Store the host name from the client's URL in the check, as its alias.
+
+    ``requesting`` replaces a host such as ``localhost`` with the service's own host.
+    The original name is then kept in a header of the check; see ``WRITTEN_AS``. Nothing
+    is stored if the host was not replaced, or if the check sets its own Host header.
+    """
     written = urlsplit(text).hostname
     if (
         not written
@@ -107,7 +112,11 @@ def _means_own_host(host: str, own: str) -> bool:
 def _with_login(
     headers: tuple[tuple[str, str], ...], url: SplitResult
 ) -> tuple[tuple[str, str], ...]:
-    """Move the credentials in a URL into a header, because readers can see the URL."""
+    """Add an Authorization header with the user and password from the URL.
+
+    The credentials must not stay in the check's URL, because clients that read the
+    registration can see that URL.
+    """
     if "@" not in url.netloc or any(n.lower() == "authorization" for n, _ in headers):
         return headers
     login = b64encode(unquote_to_bytes(f"{url.username}:{url.password or ''}"))

@@ -75,12 +75,15 @@ def implied_metadata(one: Registration) -> dict[str, str]:
 
 
 def _is_eurekas_secure_port(one: Registration) -> bool:
-    """True if the port is Eureka's secure port, even if it is also the plain one.
+    """True if a Eureka client has declared the registered port as its TLS port.
 
-    With TLS, Spring leaves the plain port enabled, with the same number.
+    This holds even if the client has also declared it as its plain port. When a Spring
+    application uses TLS, it leaves the plain port enabled, with the same number.
     """
     for key, text in one.annotations:
-        # The JSON omits defaults, so most instances need no decoding.
+        # The annotation's JSON omits fields that have their default value. So unless
+        # the text contains this field's name, the secure port is off, and we need not
+        # decode the JSON. That is true of most instances.
         if key == EUREKA and "is_secure_port_enabled" in text:
             said = _decode_eureka(text)
             return said.is_secure_port_enabled and said.secure_port == one.port
@@ -90,7 +93,8 @@ def _is_eurekas_secure_port(one: Registration) -> bool:
 def _own_checks(one: Registration) -> Iterator[Check]:
     """Yield the checks that probe the instance's registered host and port.
 
-    A lenient check is left out, because it might never pass.
+    A lenient check (see ``registrations.checks``) is left out. Its probe might never
+    pass, so it does not show which protocol the port speaks.
     """
     if one.check and not one.check.is_lenient:
         yield one.check

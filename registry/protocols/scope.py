@@ -33,11 +33,14 @@ class Scope:
         return found if found is not None and self.covers(found.name) else None
 
     def holders(self, wanted: str) -> list[Registration]:
-        """Return the registrations for a wanted id: live ones first, then ended ones.
+        """Return the registrations that have asked for the id ``wanted``.
 
-        There are several if the scope covers services of several tokens, or if a
-        lagging replica chose the id for one of them. Within each of the two groups,
-        registrations with a substitute id come last.
+        Live registrations come before those that have ended. Within each of these two
+        groups, the registration that got ``wanted`` itself comes before those that got
+        a substitute id.
+
+        There can be several registrations if this scope covers the services of several
+        tokens, or if a lagging replica chose the id for one of them.
         """
         found = self._standing_for(wanted, self.catalog.last_holder)
         if len(found) > 1:
@@ -64,18 +67,27 @@ class Scope:
         return found
 
     def tombstones(self, wanted: str) -> list[Gone]:
-        """Return the tombstones of the ``holders`` that have ended."""
+        """Return the tombstones of the ended registrations that asked for ``wanted``.
+
+        A tombstone is the record that the catalog keeps of a registration after its
+        end.
+        """
         tombstones = self.catalog.tombstones
         found = (tombstones.get(r.service_id) for r in self.holders(wanted))
         return [gone for gone in found if gone is not None]
 
     def id_for(self, wanted: ServiceId, *preferred: ServiceId) -> ServiceId:
-        """Return the id to register under: that of ``last_holder``, or a free id.
+        """Choose the id under which to store a registration that asks for ``wanted``.
 
-        If neither ``wanted`` nor a ``preferred`` id is free, a substitute id is derived
-        from ``wanted``. Two replicas that handle the same registration concurrently
-        therefore choose the same id, and only one of the two writes succeeds. Another
-        client could occupy that predictable id, so the last resort is a random id.
+        If a registration in this scope has asked for ``wanted`` before, reuse its id.
+        Otherwise take the first of these ids that is free:
+
+        1. ``wanted``, and then each id in ``preferred``.
+        2. A substitute id that is computed from ``wanted``. If two replicas handle the
+           same registration at once, they compute the same id, so only one of their
+           writes succeeds.
+        3. A random substitute id. This is needed because another client can predict the
+           computed id, and could occupy it.
         """
         if (holder := self.last_holder(wanted)) is not None:
             return holder.service_id
@@ -88,10 +100,11 @@ class Scope:
         return _substitute(wanted, os.urandom(_DIGEST_BYTES))
 
     def _is_free(self, service_id: ServiceId) -> bool:
-        """True if an id is free.
+        """True if a new registration in this scope may take this id.
 
-        An id is not free while it has the tombstone of another token's registration.
-        That tombstone must stay, because it tells the other client to register again.
+        An id is not free if another token's registration has ended under it, and the
+        catalog still has the record of that end (the tombstone). The tombstone must
+        stay, because it tells the other client to register again.
         """
         if service_id in self.catalog.copies.waiting:
             return False
@@ -111,9 +124,10 @@ def wanted_id(registration: Registration) -> ServiceId:
 
 
 def annotations_for(wanted: str, service_id: str) -> tuple[tuple[str, str], ...]:
-    """Return the annotations that record the wanted id behind a substitute id.
+    """Return the annotations for a registration that is stored as ``service_id``.
 
-    They let a lookup of the wanted id find the registration.
+    If ``service_id`` is a substitute for the id ``wanted``, an annotation records
+    ``wanted``. A lookup of ``wanted`` finds the registration by that annotation.
     """
     return () if service_id == wanted else ((STANDS_FOR, wanted),)
 

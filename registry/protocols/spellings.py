@@ -12,10 +12,12 @@ from registry.wire.fields import NAME
 def absent(
     catalog: Catalog, name: str, may_see: Callable[[str], bool]
 ) -> Sequence[str]:
-    """Return which services to record for a lookup that found no instances.
+    """Return the services that a lookup of ``name`` meant, if it found no instances.
 
-    These are the services that have lost their instances and match ``name`` in any
-    letter case. If there are none, return the name itself if it is valid.
+    The result is used to record which services the caller looks up.
+
+    If services with this name, in any letter case, have lost their instances, return
+    those services. Otherwise return ``name`` itself, provided that it is a valid name.
     """
     if vanished := [*filter(may_see, vanished_as(catalog, name))]:
         return vanished

@@ -91,16 +91,22 @@ class Permissions:
         return None if self.covers_all() else self.services()
 
     def pod_at(self, host: str) -> str:
-        """Return the pod named in the token, if the request came from ``host``.
+        """Return the Kubernetes pod named in the token, if it runs at ``host``.
 
-        Any client may register any host, so only the source of the connection shows
-        that the address is the pod's own.
+        Otherwise return "". A client may register any host, so the registration alone
+        does not show that ``host`` is the pod's own address. We therefore require that
+        the request's connection came from ``host``.
         """
         pod, origin = self._grant.pod if self._grant else "", origin_of(self._request)
         return pod if origin and canonical_host(origin) == canonical_host(host) else ""
 
     def confined(self, request: RegistrationRequest) -> RegistrationRequest:
-        """Give a registration's probes no more access than this client has.
+        """Restrict a registration's checks to the access that this client has.
+
+        If the client is on another machine, a check that does more than read is marked,
+        so that it cannot probe loopback addresses. The client's address is also
+        recorded as ``origin``: the body of a failed check's response may be stored if
+        it comes from that address.
 
         This also applies to checks that the request did not change, because the client
         may have changed the host that those checks probe.
@@ -131,9 +137,11 @@ async def with_secrets(
     warn: Warn,
     deadline_s: float,
 ) -> RegistrationRequest:
-    """Replace each `(hidden)` in a registration's checks with the stored secret.
+    """Put the secrets back into a registration that a client has read and sent back.
 
-    A check without a stored secret for its target becomes a TCP check of its port.
+    Reads show the secrets in checks as `(hidden)`. Each `(hidden)` is replaced with the
+    stored secret. If no secret is stored for the address that a check probes, the check
+    becomes a TCP check of its port.
     """
     formers = await current_formers(sent, context, permissions, deadline_s)
     return hidden_values.restored(sent, formers, warn)
@@ -145,10 +153,11 @@ async def current_formers(
     permissions: Permissions,
     deadline_s: float,
 ) -> list[Registration]:
-    """Return the stored registrations that ``sent`` may be based on.
+    """Return the stored registrations that the client may have read and sent back.
 
-    This catches up with the cluster first, because the client may have read the
-    registration at a replica that is ahead of this one.
+    ``sent`` is what the client has sent. This replica first catches up with the
+    cluster, because the client may have read the registration at a replica that is
+    ahead of this one.
     """
     await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
     return hidden_values.formers_of(sent, context.catalog, permissions.covers)
@@ -191,15 +200,17 @@ class BaseWriter:
             request = await with_secrets(
                 request, self.context, self.permissions, self.warn, self.deadline_s
             )
-        # Only a client that may register all services may replace other services at its
-        # address. A service without a port never counts as having the same address as
-        # another service.
+        # A new registration can replace the registrations of other services at the same
+        # host and port. We allow that only if the client may register every service. A
+        # registration without a port (port 0) replaces nothing, because it does not
+        # count as sharing an address.
         permissions = self.permissions.if_narrow()
         may_replace = may_replace and request.port != 0 and permissions is None
         before = self.catalog.registration(request.service_id or "")
         if is_change and before and before.bars:
-            # A registration that is blocked from a name must stay blocked after a
-            # partial change, for example by an operator.
+            # The registration is blocked from a name that another service had first. A
+            # partial change must not lift that block, even if it comes from a client
+            # with more permissions, such as an operator.
             request = replace(request, keeps_bars=True)
         if (
             before
@@ -213,9 +224,10 @@ class BaseWriter:
             and before.origin != confined.origin
             and _keeps_probe(request, before)
         ):
-            # This client did not send the stored probe, so the probe must not inherit
-            # this client's network access. Another client may have pointed the probe at
-            # this client's private URLs.
+            # The request keeps an HTTP check that this client did not send. Another
+            # client may have pointed that check at this client's private URLs. So do
+            # not record this client as the ``origin``, which would let the registry
+            # store the responses from those URLs.
             confined = replace(confined, origin="")
         service_id, _ = await self.registrar.register(
             confined,
@@ -249,8 +261,9 @@ def _keeps_probe(request: RegistrationRequest, before: Registration) -> bool:
     equal to the stored check, but is a different object.
     """
     if request.has_single_check:
-        # Only the native API sets a single check. This client uses another API, so it
-        # cannot have sent that check.
+        # Only our own API sets a single check (as opposed to the list ``checks``). This
+        # client uses Consul's or Eureka's API, so the check must come from the stored
+        # registration.
         return True
     stored = {id(check) for check in before.checks if check.kind == "http"}
     return any(id(check) in stored for check in request.checks)
@@ -269,7 +282,10 @@ def by_our_rule(
 
 
 def labels_in(metadata: Mapping[str, object]) -> dict[str, Any]:
-    """Return the labels in a client's metadata. Invalid values are left out."""
+    """Return the instance's labels, such as zone and version, from its metadata.
+
+    Labels with invalid values are left out.
+    """
     return {
         name: value
         for name in LABEL_NAMES

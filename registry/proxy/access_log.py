@@ -68,7 +68,11 @@ class AccessLog:
 
 
 class _RotatedFile:
-    """Reopens the path when the file was replaced, so rotation needs no signal."""
+    """A log file that can be rotated without sending a signal to the proxy.
+
+    Before each write, it checks whether the file was moved or replaced, and reopens the
+    path if so.
+    """
 
     def __init__(self, path: str) -> None:
         self._path = path

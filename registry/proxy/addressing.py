@@ -159,9 +159,11 @@ def is_forwarded(request: web.BaseRequest) -> bool:
 
 def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) -> None:
     if is_local:
-        # A web page that uses DNS rebinding can add `X-Forwarded-For` itself, but the
-        # port in its `Host` is always the proxy's port. So also require that `Host` has
-        # the default port 80, and that the proxy listens on a different port.
+        # In DNS rebinding, a web site points its own host name at this proxy. Its page
+        # can then add `X-Forwarded-For` itself, so that header alone does not prove
+        # that a server has forwarded the request. But the page's `Host` always has the
+        # proxy's port. So we also require that `Host` has the default port 80, and that
+        # the proxy listens on a different port.
         is_safe = is_forwarded(request) and host.port == 80 != _own_port(request)
     else:
         is_safe = _PRIVATE_NAME.fullmatch(host.name) is not None

@@ -89,7 +89,11 @@ class _LimitedReads(asyncio.BufferedProtocol):
             inner.buffer_updated(nbytes)
 
     def _limit_kernel(self) -> None:
-        """Freeze the receive buffer once its growth exceeds the remaining budget."""
+        """Charge the growth of the kernel's receive buffer to the shared budget.
+
+        Once this socket's buffer has grown by as much as the budget has left, stop the
+        kernel from growing it further.
+        """
         budget, own = self._budget, self._socket
         grown = max(0, own.getsockopt(SOL_SOCKET, SO_RCVBUF) - KERNEL_FIRST_BYTES)
         budget.kernel_spare_bytes -= grown - self._grown_bytes

@@ -151,9 +151,11 @@ class _CallerProtocol(RequestHandler):
         # The number of requests that aiohttp has finished without closing the
         # connection.
         self.handled = 0
-        # The bytes of the current request's body that are still to come; 0 between
-        # requests. After a request that ``plain_request`` does not recognize, the
-        # number stays negative, because only aiohttp knows where that request ends.
+        # How many bytes of the current request's body have not arrived yet. It is 0
+        # between requests, and only then can the fast path take a request. If
+        # ``plain_request`` does not recognize a request, only aiohttp knows where that
+        # request ends. The number then becomes negative, and stays so for the rest of
+        # the connection.
         self._missing_bytes = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -201,8 +203,9 @@ class _CallerProtocol(RequestHandler):
             return
         super().data_received(data)
         request = self.request
-        # If the body cannot be parsed, aiohttp queues the error behind the current
-        # request. That request would then wait for its body forever.
+        # If aiohttp cannot parse a request's body, it queues the error as if it were
+        # the next request. The current request would wait for the rest of its body
+        # forever. So we detect this case, and close the connection.
         if request is not None and self.has_queued and not request.content.is_eof():
             self.drop_queued()
             if not request.writer.output_size:

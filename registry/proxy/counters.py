@@ -59,9 +59,11 @@ class ServiceCalls:
 
 
 class ServiceCounters:
-    """Counts calls by service.
+    """Counts the proxy's calls by service, for the metrics.
 
-    Unknown names get no label of their own, because callers can send any name.
+    Calls to unknown services are counted together under the label ``OTHER``. Callers
+    can send any name, so a label for each name would let the metrics grow without
+    limit.
     """
 
     def __init__(self, configured: Iterable[str] = ()) -> None:

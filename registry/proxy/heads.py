@@ -38,11 +38,12 @@ _NEEDS_SECURE = re.compile(
     rb"(?i)__(secure|host|http)-|.*;\s*(samesite\s*=\s*none|partitioned)"
 )
 # These headers suggest that another server has forwarded the request. If the request
-# has one of them, the response's cookies keep `Secure`.
+# has one of them, we do not remove `Secure` from the response's cookies.
 #
-# These headers are not enough to make the proxy send each rewritten cookie a second
-# time, with its original path. That takes the stronger signs that ``_may_be_relayed``
-# checks, because some clients raise an error when two cookies share a name.
+# ``_may_be_relayed`` looks for stronger signs of such a server. Only those signs also
+# make ``_with_cookie_prefix`` send each cookie twice, with the rewritten path and with
+# the original path. That needs more certainty, because some clients raise an error when
+# two cookies share a name.
 _FORWARDING_HINTS = ("X-Forwarded-Proto", "X-Forwarded-Host", "X-Real-IP", "Via")
 # The `traceparent` header of W3C Trace Context. Only versions after 00 may have extra
 # fields.
@@ -182,9 +183,10 @@ def _with_cookie_prefix(
         found = name.lower() == b"set-cookie" and _COOKIE_PATH.match(value)
         if found and found[2].rstrip(b"/ \t") not in (b"", prefix):
             yield name, found[1] + prefix + found[2] + found[3]
-            # Send the original cookie as well if its path may already be right: either
-            # it begins with the prefix, or a server in front of the proxy may hide the
-            # prefix from the client.
+            # The cookie's original path may already be right, so in two cases we send
+            # the original cookie as well. Either that path already begins with the
+            # prefix, or the request may have come through another server, which may
+            # hide the prefix from the client.
             if not (found[2].startswith(prefix + b"/") or _may_be_relayed(request)):
                 continue
         yield name, value
@@ -207,10 +209,11 @@ def _without_secure(
 
 
 def _may_be_relayed(request: web.BaseRequest) -> bool:
-    """True if the request may have come through another server.
+    """True if the request may have come through another server, such as nginx.
 
-    nginx adds no forwarding header by default, so HTTP/1.0 and a browser's User-Agent
-    also count as signs of that.
+    A forwarding header is one sign of that. But nginx adds no such header by default,
+    so we accept two more signs: the request uses HTTP/1.0, or it has a browser's
+    User-Agent.
     """
     is_browser = request.headers.get("User-Agent", "").startswith("Mozilla/")
     return is_browser or request.version < (1, 1) or is_forwarded(request)

@@ -3,14 +3,17 @@
 import struct
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-# The message may have at most 126 bytes, as its length is encoded in one byte.
+# The error message for a gRPC client. Keep it to at most 126 bytes: ``refusal`` writes
+# its length as a single byte, and in HTTP/2's header encoding (HPACK), a longer length
+# needs more bytes.
 ADVICE = (
     "this port of `registry proxy` speaks only HTTP/1.1. For gRPC, add --tcp PORT=NAME,"
     " or use Envoy: see docs/guides/grpc.md"
 )
 _HEADERS, _SETTINGS, _GOAWAY = 1, 4, 7
 _ACK, _END_OF_STREAM_AND_HEADERS = 1, 5
-# A frame header: the length and the type in one word, the flags, and the stream id.
+# The header of an HTTP/2 frame has three fields: 4 bytes with the frame's length (3
+# bytes) and type (1 byte), then 1 byte of flags, then 4 bytes with the stream id.
 _FRAME = struct.Struct("!IBI")
 _MAX_BYTES = 4_096
 

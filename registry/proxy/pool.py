@@ -78,10 +78,11 @@ class InstanceProtocol(RepairedResponseHandler):
             cast(Any, transport).set_write_buffer_limits(high=1, low=0)
 
     def release(self, connection: Connection) -> None:
-        """After a complete response, pool the connection, or close it.
+        """After a complete response, return the connection to the pool, or close it.
 
-        If the server closes its connections after each response, this connection may
-        become a probe instead; see the module's docstring.
+        Some servers close each connection after one response, so we do not pool their
+        connections. Now and then we leave one of them open and unused, to test whether
+        the server still closes it. See the module's docstring.
         """
         self.idle_since_s = now_s = time.monotonic()
         self.responses += 1
@@ -168,7 +169,10 @@ class InstancePool:
         self._places: dict[int, tuple[Instance, str, str]] = {}
 
     def place_of(self, instance: Instance) -> tuple[Instance, str, str]:
-        """Return the instance, its origin, and its ``Host``."""
+        """Return (the instance, its origin, the ``Host`` header for calls to it).
+
+        The origin has the form ``https://HOST:PORT``. The result is cached.
+        """
         if (place := self._places.get(id(instance))) is None:
             if len(self._places) >= _MAX_CACHED:
                 self._places.clear()

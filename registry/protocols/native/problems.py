@@ -110,7 +110,11 @@ REGISTER: Problems = (
 
 
 def of_path(operation: str) -> Problems:
-    """Return the errors for a path parameter that is blank or contains braces."""
+    """Return the errors that an endpoint can have because of its path.
+
+    If the path has a parameter, such as ``{service_name}``, a value that is blank or
+    contains braces causes NotFound.
+    """
     return (NotFound,) if "{" in operation else ()
 
 

@@ -216,7 +216,11 @@ SCHEMA = list_schema(
 
 
 def may_have_results(body: bytes) -> bool:
-    """True if parsing this registration may need the stored checks."""
+    """True if the body's field ``checks`` may contain the results of checks.
+
+    A client may read a registration and send it back, with each check's result in place
+    of its definition. To parse such a body, we need the stored checks.
+    """
     return b'"checks"' in body and b'"state"' in body
 
 

@@ -1,12 +1,15 @@
-"""The field ``check`` of a registration: how its instance is checked.
+"""Parses a registration's field ``check``, which defines its health check.
 
-People also send checks in the formats of other software. If such a check is
-unambiguous, it is translated, and a warning shows the translation.
+Clients also send checks in the formats of other software, such as Consul. If such a
+check is unambiguous, we translate it to our format, and show the translation in a
+warning.
 
-Otherwise the instance gets a *lenient* check: a passing probe renews the lease, and
-heartbeats overrule a failing probe. That suits the two kinds of services that send such
-checks. Some send heartbeats and would fail any probe. Others send no heartbeats, and
-rely on a probe of their own port.
+Otherwise the instance gets a *lenient* check. With a lenient check, a passing probe
+renews the lease, and a failing probe does no harm as long as heartbeats arrive. This
+suits both kinds of services that send such checks:
+
+- Some send heartbeats, but would fail any probe.
+- Others send no heartbeats, and rely on a probe of their own port.
 """
 
 from dataclasses import replace
@@ -60,8 +63,9 @@ DEFAULT_PATH = "/health"
 MAX_NAMED = 8
 EXAMPLE = '{"kind": "http", "path": "/health", "interval_seconds": 10}'
 
-# Responses mark a lenient check with this field. `registry import` includes the field
-# when it registers that check again.
+# The name of the field that marks a check as lenient in our responses. (The module's
+# docstring explains lenient checks.) Requests can have the field too: `registry import`
+# sends it when it registers such a check again.
 LENIENT = "lenient"
 
 
@@ -89,9 +93,10 @@ def _path(value: object, field: str, reading: _Checking) -> str:
     return path
 
 
-# ``other_words`` has the field names of Consul, Nomad, Kubernetes, docker compose,
-# Eureka and load balancers. In a check, such a name is translated to ours. In other
-# tables of fields, a name in ``other_words`` only makes us suggest the correct name.
+# The fields of a check. Each field's ``other_words`` lists what Consul, Nomad,
+# Kubernetes, docker compose, Eureka and load balancers call that field. If a check uses
+# one of those names, we accept it as our field. That is special to checks: in our other
+# tables of fields, such a name only makes us suggest the correct name.
 ROWS: Table = (
     Field(
         "kind",
@@ -273,10 +278,11 @@ def _why_lenient(field: str) -> str:
 
 
 def _lenient(sent: Fields, given: _Given, checked: Checked, warn: Warn) -> Check:
-    """Return the lenient check that replaces a check we cannot run. Never raises.
+    """Return a lenient check in place of a check that we cannot run. Never raises.
 
-    To probe the instance's own port, we use only our documented fields, as in release
-    0.1.0.
+    The lenient check probes the instance's own port. The kind and path of that probe
+    come only from our documented fields, as in release 0.1.0. If the client asked for a
+    probe of another port on the same host, the check has that probe too.
     """
     fields = {name: given[name][1] for name in FIELDS if name in given}
     fields |= {"kind": sent.get("kind"), "path": sent.get("path")}
@@ -289,7 +295,11 @@ def _lenient(sent: Fields, given: _Given, checked: Checked, warn: Warn) -> Check
 
 
 def _other_probe(given: _Given, host: str) -> OtherProbe | None:
-    """Return the requested probe, if its target is a port on the instance's host."""
+    """Return the probe that the client asked for, to add it to a lenient check.
+
+    The probe may go to any port on the instance's host. Return None if the client named
+    no port, or if we cannot run the probe on that host.
+    """
     places = (given[word][1] for word in ("port", *_TARGETS, "path") if word in given)
     port = next(filter(None, map(_port_in, places)), 0)
     there = Checked(host, port, "")
@@ -331,8 +341,10 @@ def _set_target(given: _Given, checked: Checked) -> str:
     elif "kind" in given or "path" in given:
         name, value = given.get("kind", ("kind", DEFAULT_KIND))
         kind = _WORDS.meant(str(value))
-        # If the client used our own field name `kind`, do not report that field here.
-        # Its invalid value gets the usual error later.
+        # The kind is not one that we can probe. If the client sent it under another
+        # name, such as `type`, return that name. If it used our own field `kind`, do
+        # not return that field: ``_parse`` will later raise the usual error for its
+        # invalid value.
         if kind not in _TARGETS:
             return impossible if name == "kind" else name
         name, value = given.get("path", ("path", True))
@@ -355,7 +367,8 @@ def lenient_fields(other: OtherProbe | None, host: str) -> Fields:
     """Return the extra response fields of a lenient check at ``host``."""
     fields: Fields = {LENIENT: True}
     if other is not None:
-        # Use Consul's format, which parses to the same probe if it is written back.
+        # Show the extra probe in Consul's format, such as {"http": URL}. If a client
+        # sends this check back to us, we parse it to the same probe.
         address = host_port(host, other.port)
         url = f"{other.kind}://{address}/{other.path.removeprefix('/')}"
         is_url = other.kind == "http" and not other.path.startswith("/")
@@ -378,11 +391,13 @@ def _shown(check: Check) -> str:
 def here(
     kind: str, value: object, checked: Checked, *, by_any_name: bool = True
 ) -> tuple[str, str] | None:
-    """Return a check's kind and path, or None if it targets another address.
+    """Convert a check's target to our kind and path, if it is the instance itself.
 
-    ``value`` is an address, a port, a Kubernetes-style probe object, or ``True``. An
-    address may refer to the registered host by another name, unless ``by_any_name`` is
-    False.
+    Return None if the target is not the instance's registered host and port.
+
+    ``value`` is the target: an address, a port, a probe object in Kubernetes' format,
+    or ``True`` for the default. If ``by_any_name`` is true, an address may name the
+    instance's host in another form; see ``_may_be_same``.
     """
     if value is True:
         value = DEFAULT_PATH if kind == "https" else ""

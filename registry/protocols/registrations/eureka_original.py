@@ -32,7 +32,8 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     instance_id: str
     host_name: str
     ip_address: str = ""
-    # The status that the client sent, even while an override hides it.
+    # The status that the client sent. It is kept here even while Eureka's status
+    # override makes callers see a different status.
     status: EurekaStatus = EurekaStatus.UP
     port: int = 0
     is_port_enabled: bool = True
@@ -75,7 +76,11 @@ class Original(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         return {field: url for field, url in urls.items() if url}
 
     def without_vips(self, barred: Collection[str]) -> Original:
-        """Return these values without the given lower-case VIP addresses."""
+        """Return a copy in which the names in ``barred`` are no longer VIP addresses.
+
+        A VIP address is a name by which Eureka's callers look up instances. The names
+        in ``barred`` must be in lower case.
+        """
         plain, secure = (
             ",".join(v for v in vips.split(",") if v.strip().lower() not in barred)
             for vips in (self.vip_address, self.secure_vip_address)

@@ -82,10 +82,12 @@ class Terms(msgspec.Struct, frozen=True, gc=False):
 
     settings: RegistrationDefaults = RegistrationDefaults(ttl_seconds=0.0)
     rules: SchemaRules = rules_of(commands.SCHEMA)
-    # Whether the client may end the registrations of other services.
+    # Whether this registration may replace, and so end, the registrations of other
+    # services at the same host and port.
     may_replace: bool = True
-    # The stored checks of this instance. If a client has read a check's result and
-    # sends it back in `checks`, that result stands for the stored check.
+    # The checks that are already stored for this instance. A client may read a
+    # registration and send it back, with a check's result in place of its definition in
+    # `checks`. We then use the stored check with the same id and kind.
     stored_checks: tuple[NamedCheck, ...] = ()
 
 
@@ -148,9 +150,10 @@ def _parse(
 def _with_first_status(
     request: RegistrationRequest, settings: RegistrationDefaults
 ) -> RegistrationRequest:
-    """Apply the initial status to the named checks.
+    """Apply the initial status to a registration that has the field ``checks``.
 
-    Either all checks start as passing, or all wait for their first result.
+    If the status is "healthy", all checks start as passing, including the TTL checks.
+    Otherwise all checks wait for their first result.
     """
     status, named = request.initial_status or settings.initial_status, request.checks
     if status is Status.HEALTHY:
@@ -159,8 +162,9 @@ def _with_first_status(
     elif not _has_full_check(request.check, request.health_endpoint) and all(
         one.is_reported for one in named
     ):
-        # Do not use the status "starting", as there is no probe that could end it. The
-        # TTL checks still keep the instance unlisted until their first report.
+        # The instance has no probe that could change its status from "starting" to
+        # "healthy", so register it as healthy. It still stays unlisted until its TTL
+        # checks have received their first results.
         status = Status.HEALTHY
     return msgspec.structs.replace(request, checks=named, initial_status=status)
 
@@ -225,9 +229,13 @@ def _identifier(pattern: re.Pattern[str], max_length: int, rule: str) -> Kind[st
 def _was_ignored(field: str, reading: Registering) -> bool:
     """True if release 0.1.0 would have accepted this body, but ignored the field.
 
-    That release knew only the documented spelling of each field. Now that we recognize
-    other spellings too, the field takes effect. That change must not unlist the
-    instances of a client that has always used another spelling.
+    That is the case if the client spelled this field differently than documented, but
+    spelled the required fields as documented. Release 0.1.0 knew only the documented
+    spellings.
+
+    We now recognize other spellings too, so a value that used to be ignored takes
+    effect. This function lets a validator make sure that such a value does not unlist
+    the instances of a client that has always sent it.
     """
     return field not in reading.names and all(
         map(reading.names.__contains__, _REQUIRED)
@@ -309,7 +317,12 @@ def _weight(value: object, field: str, reading: Registering) -> int:
 
 
 def _check_zero(field: str, meaning: str, reading: Registering) -> None:
-    """Refuse a 0, or warn about it, if the client may have meant "not set"."""
+    """Handle a 0 by which the client may have meant "not set".
+
+    For this field, 0 has a special ``meaning``. If release 0.1.0 would have ignored the
+    field, reject the 0 by raising InvalidField. If the body has fields that are null or
+    empty, the client seems to send its unset fields too, so warn about the 0.
+    """
     if _was_ignored(field, reading):
         raise invalid(field, f"0 means {meaning}")
     if any(value in (None, "") for value in reading.sent.values()):
@@ -452,11 +465,17 @@ def _initial_status(value: object, field: str, reading: Registering) -> Status |
 def _is_unintended(field: str, reading: Registering) -> bool:
     """True if ``initial_status: starting`` would keep the instance unlisted by mistake.
 
-    Without a full check, only a heartbeat with a status can end "starting". Release
-    0.1.0 listed such an instance anyway in two cases. First, it ignored
-    ``initial_status`` in any other spelling. Second, it treated any object in ``check``
-    as a full check. Clients that rely on this must keep working. In other cases, the
-    client may intend to send that heartbeat.
+    A full (not lenient) check ends "starting" when it passes. Without such a check, the
+    instance stays unlisted until it sends a heartbeat with a status. Usually, we assume
+    that the client intends to send that heartbeat.
+
+    But release 0.1.0 listed the instance without that heartbeat in two cases, and
+    clients that rely on this must keep working:
+
+    - The client does not use the documented spelling of ``initial_status``. That
+      release ignored other spellings.
+    - The client sends a ``check`` that is not a full check. That release treated any
+      object in ``check`` as a full check.
     """
     parsed = reading.parsed
     endpoint = parsed.get("health_endpoint", "")
@@ -558,7 +577,8 @@ _ROWS: Table = (
         " by them, whatever the registry's setting says",
     ),
 )
-# Serializers write an empty string for a field that is not set.
+# Treat an empty string as a missing field, because serializers write an empty string
+# for a field that is not set.
 FIELDS = tuple(replace(field, unset=("", *field.unset)) for field in _ROWS)
 SCHEMA = described(
     "Registration",

@@ -1,9 +1,12 @@
 """The annotations that a link copies to another datacenter.
 
-These are the annotations that Consul's or Eureka's API shows to any caller. The source
-datacenter removes secrets, and also removes any name that the instance is blocked from.
-The receiving datacenter validates the annotations, because the code that serves both
-protocols assumes that a stored annotation is valid.
+A link copies the annotations that Consul's or Eureka's API shows to any caller.
+
+The source datacenter first removes the secrets from them. It also removes the names
+that the instance is blocked from, which are names that another service had first.
+
+The receiving datacenter validates the annotations before it stores them, because our
+Consul and Eureka code assumes that a stored annotation is valid.
 """
 
 from collections.abc import Collection

@@ -39,14 +39,14 @@ class Changes(Listener):
         # Maps a name to the service that gets its calls, if that is a different
         # service. The values are the latest results of ``holder_of``.
         self._holders: dict[str, str] = {}
-        # The failed-over services whose names end in something like a port, as in
-        # `shop:80`.
+        # The services that fail over to another datacenter, and whose names end in
+        # something like a port, as `shop:80` does. See ``holder_of``.
         self._with_port: set[str] = set()
         self._policies: dict[str, PolicyRecord] = {}
         # Maps a service to the services that fail over to it.
         self._dependents: dict[str, set[str]] = {}
-        # For each service: the value that ``hosts.version`` had when the addresses of
-        # one of the service's host names last changed.
+        # Tracks when the IP addresses of a service's host names last changed. For each
+        # service, this has the value of the counter ``hosts.version`` at that time.
         self._moved: dict[str, int] = {}
         self._names: Sequence[str] = ()
         self._remote_names: Sequence[str] = ()
@@ -85,9 +85,9 @@ class Changes(Listener):
         )
 
     def service_at(self, target: str) -> str:
-        """Return the service that an xDS client's target names.
+        """Return the service that a gRPC client means by ``xds:///TARGET``.
 
-        The target may have a port, and may be in any letter case.
+        ``target`` is a service's name in any letter case, and may end with a port.
         """
         bare = PORT.sub("", target)
         for name in (target, bare):
@@ -102,13 +102,14 @@ class Changes(Listener):
 
         There are three special cases:
 
-        - If the service is blocked from its name, the service that had the name first
-          gets the calls.
-        - If ``shop:80`` exists here only because it fails over to another datacenter,
-          the name means our own ``shop`` with a port, as it would without a link to
-          that datacenter.
-        - A service named ``shop:80`` takes precedence over a newer ``shop`` only while
-          it has an instance or a policy.
+        - The service ``name`` is blocked, because another service had that name first.
+          The other service gets the calls.
+        - ``name`` is ``shop:80``, and we know such a service only because it fails over
+          to another datacenter. If we have our own ``shop``, then ``shop`` gets the
+          calls, and ``:80`` is read as a port. So the name means the same as it would
+          without the link to that datacenter.
+        - ``name`` is ``shop:80``, and ``shop`` is a newer service. ``shop:80`` gets the
+          calls only while it has an instance or a policy.
         """
         catalog = self._catalog
         if _is_failover_with_port(catalog, name) and not self._is_ours(name):
@@ -137,7 +138,10 @@ class Changes(Listener):
             self._note(set())
 
     async def run(self) -> None:
-        """Index the service names of each restored catalog. Runs until cancelled."""
+        """Read all service names in the background whenever the catalog is restored.
+
+        This rebuilds our indexes of the names. It runs until cancelled.
+        """
         await self._scan.run()
 
     def _read_catalog(self) -> None:
@@ -204,8 +208,9 @@ class Changes(Listener):
             self._names, self._remote_names = names, remote
             self.outline += 1
             concerned |= {EVERY, *holders}
-            # Also report a change for the other spellings of these names, because a
-            # client's target may now resolve to a different service.
+            # A name that a client asks for, such as `Shop`, may now lead to a different
+            # service; see ``service_at``. So also report the other spellings of the
+            # changed names.
             for name in services:
                 bare = PORT.sub("", name).lower()
                 concerned.update((bare, *self._spellings.of(bare)))

@@ -57,10 +57,11 @@ _LEAST_INTERVAL_MS = 1_000
 # A policy that retries on either of these conditions makes Envoy retry a failed
 # connection.
 _CONNECT_ERRORS = frozenset(("connect_error", "reset"))
-# How many concurrent retries Envoy allows regardless of the retry budget. Many are
-# needed: when an instance is killed, all its calls fail at once, and Envoy charges even
-# the retries of failed connections to the budget. A policy that retries on HTTP
-# statuses keeps Envoy's default of 3.
+# Envoy limits its concurrent retries to a percentage of the active calls (the retry
+# budget), but allows this many in any case. The number is high because when an instance
+# is killed, all its calls fail at once and need a retry. Envoy counts even the retries
+# of failed connections against the budget. If a policy retries on HTTP statuses or has
+# a timeout, we keep Envoy's default of 3 instead.
 _FREE_RETRIES = 1_000
 # Replaces the clients' default limit of 1,024 connections and requests. It is the
 # largest value that fits a signed 32-bit integer.
@@ -75,11 +76,14 @@ _IGNORE_BROKEN_CONNECTIONS = {
 def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
     """True if a retry may go to the canary when only one stable instance exists.
 
-    Such retries are not allowed if the policy has its own retry rules, because every
-    call that gets a 503 could then be retried at the canary. Nor are they allowed if
-    the policy has a timeout, because every slow call could then be retried there. With
-    consistent hashing they would be useless, because calls reach a backup priority only
-    after an ejection.
+    This requires a policy with a traffic split. It is false in three more cases:
+
+    - The policy has its own retry rules. Every call that gets a 503 could then be
+      retried at the canary.
+    - The policy has a timeout. Every slow call could then be retried at the canary.
+    - The policy uses consistent hashing. The canary would be in a backup priority, and
+      with hashing, a retry cannot reach a backup priority. Calls go there only after
+      an ejection.
     """
     is_split = any(0 < one.pct < 100 for route in policy.routes for one in route.split)
     is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
@@ -112,7 +116,8 @@ def cluster(
     filled = settings.defaults.fill(policy)
     algorithm, breaker = filled.balancing.policy, filled.breaker
     if algorithm == "adaptive" and is_releasing(policy.routes):
-        algorithm = "weighted"  # ``ServicePools.balancer`` does the same.
+        # As in our own picks; ``ServicePools.balancer`` says why.
+        algorithm = "weighted"
     mode = breaker.mode
     is_enforced = mode is BreakerMode.ENFORCE and breaker.max_ejection_pct > 0
     if client is Client.GRPC:
@@ -121,10 +126,12 @@ def cluster(
         if is_enforced:
             document["outlier_detection"] = _grpc_outliers(breaker)
         return document
-    # A cluster with a stable name reports its statistics under its positional name,
-    # such as `shop/1.0`, through `alt_stat_name`. Over REST, an outdated cluster
-    # lingers for seconds. Such a cluster gets no `alt_stat_name`, so that it cannot
-    # overwrite its successor's gauges, such as the number of healthy endpoints.
+    # A cluster's stable name, such as `shop/1.0/v2,v1`, begins with its positional
+    # name, `shop/1.0` (see ``subsets``). `alt_stat_name` makes Envoy report the
+    # cluster's statistics under that shorter name. There is one exception. Over REST, a
+    # cluster lingers for seconds after the policy has replaced it. Such a cluster gets
+    # no `alt_stat_name`, or it could overwrite the gauges of the new cluster, such as
+    # the number of healthy endpoints.
     position = by_position(name)
     if position != name and (not caller.rest_cluster or share_in_policy(name, policy)):
         document["alt_stat_name"] = position
@@ -155,16 +162,18 @@ def cluster(
 def for_websockets(document: Document) -> Document:
     """Turn a cluster into a WebSocket cluster, which ejects instances less often.
 
-    Envoy counts each WebSocket that an instance closes as a broken connection (Envoy's
-    issue 24690). Ejecting the instance for that would move its routing keys to other
-    instances, and so end their sessions. The WebSocket cluster therefore ignores broken
-    connections.
+    When an instance closes a WebSocket, Envoy counts that as a broken connection
+    (Envoy's issue 24690). If Envoy ejected the instance for that, the instance's
+    routing keys would move to other instances, and those users would lose their
+    sessions. The WebSocket cluster therefore ignores broken connections.
 
-    The WebSocket cluster exists next to the normal cluster. Having two clusters has a
-    drawback. After 5xx responses, an instance may be ejected in one cluster but not in
-    the other, and Socket.IO then stays with polling. An Envoy without sticky routes
-    gets no WebSocket clusters, so that its WebSockets avoid a crashed instance
-    immediately.
+    Other calls still use the normal cluster, which has a drawback. After 5xx responses,
+    an instance may be ejected in one of the two clusters but not in the other. A
+    Socket.IO client then keeps polling, instead of switching to a WebSocket.
+
+    Only an Envoy with sticky routes, which keep a session on one instance, gets
+    WebSocket clusters. Other Envoys use the normal cluster for WebSockets, so that they
+    avoid a crashed instance immediately.
     """
     document["alt_stat_name"] = by_position(document["name"]) + WEBSOCKET
     document["name"] += WEBSOCKET
@@ -220,15 +229,17 @@ def _retries_answers(policy: Policy) -> bool:
 
 def _envoy_limits(policy: Policy, caller: ClientContext) -> Document:
     budget: Document = {"budget_percent": {"value": policy.retry.budget_pct}}
-    # Allow no extra retries if the policy has a timeout: Envoy retries a timeout like a
-    # reset connection, which could multiply an overload.
+    # Allow ``_FREE_RETRIES`` beyond the retry budget, unless the policy retries on HTTP
+    # statuses or has a timeout. Envoy retries a call that timed out just as it retries
+    # a reset connection, so many retries could multiply the load on an overloaded
+    # service.
     if caller.has_opted_in and not (_retries_answers(policy) or policy.timeout_ms):
         budget["min_retry_concurrency"] = _FREE_RETRIES
     limits = {
         "max_connections": UNLIMITED,
         "max_pending_requests": UNLIMITED,
         "max_requests": UNLIMITED,
-        # The budget replaces ``max_retries``.
+        # With a retry budget, Envoy does not use its fixed limit ``max_retries``.
         "retry_budget": budget,
     }
     # A user's own Envoy routes may choose the priority HIGH, which has limits of its
@@ -343,11 +354,12 @@ def _last_resort_ejection(
             breaker.min_calls, breaker.consecutive_errors or breaker.min_calls
         ),
     }
-    # To Envoy, a timeout or an external client's stalled upload is a failed connection.
-    # Ejections for failed connections can therefore hit healthy instances. We turn such
-    # ejections off where we can. A gateway with consistent hashing and backup
-    # priorities still needs them, because its calls would otherwise fail until a health
-    # check has found the dead instance.
+    # Envoy can also eject an instance after several failed connections in a row. But it
+    # counts a timeout, or an external client's stalled upload, as a failed connection,
+    # so this rule can eject healthy instances. We turn the rule off where we can. A
+    # gateway keeps it if the policy uses consistent hashing and has backup priorities,
+    # which retries cannot reach. Without the rule, that gateway's calls would fail
+    # until a health check has found the dead instance.
     can_wait = caller.is_gateway and not _hashes_with_backups(policy, spans_zones)
     is_misleading = policy.timeout_ms or can_wait
     if is_misleading or _retries_suffice(policy, spans_zones=spans_zones):
@@ -356,9 +368,10 @@ def _last_resort_ejection(
 
 
 def _connection_checks() -> Document:
-    """Return TCP health checks for Envoy.
+    """Return the settings with which Envoy itself checks instances by TCP.
 
-    An external client can make a call fail, but cannot make these checks fail.
+    These checks find dead instances more safely than failed calls do: an external
+    client can make a call fail, but cannot make a check fail.
     """
     times = dict.fromkeys(("timeout", "interval", "no_traffic_interval"), "2s")
     check = {"unhealthy_threshold": 2, "healthy_threshold": 1, "tcp_health_check": {}}
@@ -370,8 +383,9 @@ def _connection_checks() -> Document:
 def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:
     """True if retries alone keep calls from failing while an instance is dead."""
     if _retries_answers(policy):
-        # A policy that retries on HTTP statuses gets no ``_FREE_RETRIES``. The retry
-        # budget alone is too small to retry all calls to a dead instance.
+        # Retries do not suffice if the policy retries on HTTP statuses. Envoy then gets
+        # no ``_FREE_RETRIES``, and has only its retry budget. That budget is too small
+        # to retry all calls to a dead instance.
         return False
     rules, needed = retry_rules(policy), 3 if policy.failover else 2
     if rules and (rules.attempts < needed or _CONNECT_ERRORS.isdisjoint(rules.on)):
@@ -397,7 +411,8 @@ def _envoy_outliers(
     A rule that is not enforced ejects nothing, but still shows in Envoy's statistics.
     """
     enforced = 100 if is_enforced else 0
-    # Envoy counts either all 5xx statuses or none.
+    # Envoy cannot count only some 5xx statuses as errors. So it ejects instances for
+    # their statuses only if our breaker counts all 5xx statuses.
     for_statuses = enforced if "5xx" in breaker.error_statuses else 0
     errors = breaker.consecutive_errors
     local_errors = breaker.consecutive_connect_errors or errors

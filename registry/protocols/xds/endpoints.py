@@ -1,9 +1,12 @@
-"""Translates the destinations of a cluster into priorities, localities and weights.
+"""Builds the endpoints of an xDS cluster, with their priorities and weights.
 
-Each xDS cluster represents one share of a route's traffic split. The cluster's first
-priority divides the calls among instances as the registry's own load balancing does.
-The other priorities are backups, which a client uses if those instances fail: instances
-in other zones, and the policy's failover services.
+A traffic split divides a route's calls into *shares*, such as 90 % and 10 %. Each xDS
+cluster represents one share.
+
+xDS groups a cluster's endpoints into *priorities*. The first priority divides the calls
+among instances as the registry's own load balancing does. The other priorities are
+backups, which a client uses if those instances fail. They hold the instances in other
+zones, and those of the policy's failover services.
 
 gRPC rejects gaps between priorities, duplicate addresses, and weights of 0 (gRFC A27).
 """
@@ -34,7 +37,8 @@ from registry.selection.destinations import Callee, CallKind, Destination, Group
 from registry.selection.lookups import destinations_in
 from registry.state.catalog.views import Catalog
 
-# The sum of a priority's weights if they must be scaled. It fits a signed integer.
+# If we must scale the weights of the endpoints in a priority, we make them add up to
+# this number. It fits a signed 32-bit integer.
 _WEIGHT_SUM = 10**9
 
 # IP address and port.
@@ -51,8 +55,9 @@ class Part(NamedTuple):
     instances: Sequence[Instance]
     pct: float
     is_weighted: bool
-    # A prefix for the names of sub-zones. If a failover service has a traffic split,
-    # the prefix gives each share of that split its own sub-zones.
+    # A prefix for the names of these instances' sub-zones (see ``_localities``). If a
+    # failover service has a traffic split, each share of the split has a different
+    # prefix, so that instances of different shares get different sub-zones.
     label: str
 
 
@@ -155,9 +160,11 @@ class Endpoints:
     ) -> list[list[Part]]:
         """Return the priorities for one share of a route's traffic split.
 
-        A client switches to a backup priority after only a few failures. Backup
-        priorities therefore never include risky instances, such as the canary of
-        another share.
+        ``own`` is the number of that share.
+
+        A client switches to a backup priority after only a few failures. So the backups
+        leave out risky instances that belong to another share, such as a canary.
+        ``_backup`` makes an exception if ``may_retry_at_canary`` allows it.
         """
         priorities: list[list[Part]] = []
         served: set[str] = set()
@@ -166,9 +173,10 @@ class Endpoints:
                 break
             if at.name in served:
                 continue
-            # The client applies only this service's own traffic split, by choosing a
-            # cluster. If the calls go to a failover service, that service's split must
-            # be expressed as endpoint weights.
+            # The client applies this service's own traffic split itself, by choosing
+            # one of the service's clusters. It knows nothing of a failover service's
+            # split. So if the calls go to a failover service, we include that service's
+            # shares, and express their percentages as endpoint weights.
             is_ours = at.split is service.split_for(call)
             pcts: dict[Group, float] = defaultdict(float)
             for share in [own] if is_ours else at.split.in_use:
@@ -186,13 +194,15 @@ class Endpoints:
     async def _backup(
         self, service: Callee, at: Destination, group: Group
     ) -> list[list[Part]]:
-        """Return a backup priority for a share with very few instances.
+        """Return a backup priority for a share that has very few instances.
 
-        A share is one part of a traffic split. The backup's instances come from another
-        share. A retry cannot leave its cluster, so without a backup it would have no
-        other instance to go to. A share with two stable instances gets no backup,
-        because ejecting one of the two would make the client spill calls over to the
-        backup.
+        A share is one part of a traffic split, and has its own xDS cluster. A retry
+        cannot leave its cluster, so it might find no other instance to go to. We
+        therefore add the instances of another share as a backup.
+
+        A share gets this backup if it has one instance, or two risky instances such as
+        canaries. A share with two stable instances gets none. If one of the two were
+        ejected, the client would move a part of the calls to the backup.
         """
         takes_canary = may_retry_at_canary(service.policy, self._strategy)
         if len(group.instances) <= (2 if group.risk else 1):
@@ -204,10 +214,13 @@ class Endpoints:
         return []
 
     async def _first_group(self, at: Destination, share: int) -> Group | None:
-        """Return the instances of one share of a traffic split.
+        """Return the instances that get the calls of one share of a traffic split.
 
-        If the share has none, return those of the first substitute share. The result is
-        the first item of ``at.groups``, but with a pause before each search.
+        These are the share's own instances. If it has none, its calls go to the first
+        share in ``at.split.substitutes`` that has instances.
+
+        This is like taking the first item of ``at.groups``, but it lets other tasks run
+        before it searches each share's instances.
         """
         for one in (share, *at.split.substitutes):
             await self._lane.pause()
@@ -218,7 +231,11 @@ class Endpoints:
     async def _targets(
         self, parts: list[Part], taken: set[_Address]
     ) -> dict[_Address, _Target]:
-        """Return the targets of one priority. Weights within a sub-zone are equal."""
+        """Return the endpoints of one priority, by IP address and port.
+
+        Addresses in ``taken`` are left out. Each endpoint is assigned to a sub-zone,
+        and all endpoints in a sub-zone have the same weight; ``_localities`` says why.
+        """
         targets: dict[_Address, _Target] = {}
         for part in parts:
             found = await self._resolve(part, taken)
@@ -229,8 +246,9 @@ class Endpoints:
                 for address, (zone, weight, identity) in some:
                     # An instance may be in several shares of a traffic split.
                     _, sub_zone, so_far, _ = targets.get(address, ("", "", 0, ""))
-                    # gRPC reconnects if a sub-zone's name changes, so the name uses the
-                    # unscaled weight.
+                    # Name the sub-zone after the instance's own weight, not after the
+                    # scaled weight. The scaled weight changes with the other instances,
+                    # and gRPC reconnects when a sub-zone's name changes.
                     sub_zone += part.label + ("" if weight == 1 else f"weight-{weight}")
                     scaled = round(weight * scale) or 1
                     targets[address] = zone, sub_zone, so_far + scaled, identity
@@ -300,11 +318,14 @@ class Endpoints:
 
 
 def _by_zone(at: Destination, pcts: dict[Group, float]) -> list[list[Part]]:
-    """Return the non-empty priorities for a destination's groups of instances.
+    """Divide groups of instances into a first priority and a backup, by zone.
 
-    Clients get only healthy instances, so they cannot tell that a zone has lost
-    capacity. We therefore use weights to send a part of that zone's calls to the other
-    zones.
+    ``pcts`` has each group's percentage of the calls. Instances in the caller's zone
+    come first, and those in other zones are the backup. An empty priority is left out.
+
+    If the caller's zone has lost capacity, the client cannot tell, because it gets only
+    the healthy instances. In that case we put the other zones into the first priority
+    too, with weights that send a part of the calls there.
     """
     first: list[Part] = []
     backup: list[Part] = []
@@ -321,7 +342,11 @@ def _by_zone(at: Destination, pcts: dict[Group, float]) -> list[list[Part]]:
 
 
 def _of_one_family(addresses: Sequence[bytes]) -> Sequence[bytes]:
-    """Prefer IPv4, as few services listen on the ``::1`` of ``localhost``."""
+    """Return a host's IPv4 addresses, or its IPv6 addresses if it has no others.
+
+    We prefer IPv4 because ``localhost`` also resolves to ``::1``, where few services
+    listen.
+    """
     if len(addresses) == 1:
         return addresses
     return [address for address in addresses if len(address) == 4] or addresses

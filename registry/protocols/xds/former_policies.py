@@ -38,14 +38,19 @@ class FormerPolicy:
 
 
 class FormerPolicies(Listener):
-    """The replaced policies of all services.
+    """Remembers the replaced policies of all services.
 
-    Turning on stable names for xDS clusters counts as a change of every policy that has
-    routes.
+    When an upgrade turns on stable cluster names (see ``subsets``), the clusters in the
+    routes get new names. So at that moment, every policy that has routes counts as
+    replaced.
     """
 
     def __init__(self, context: Context, notify: Callable[[str], None]) -> None:
-        """Call ``notify`` when a service's clusters change without a new policy."""
+        """``notify`` is a callback that gets the name of a service.
+
+        It is called when the service's clusters change although its policy has not, for
+        example because a replaced policy is no longer recent.
+        """
         self._context = context
         self._catalog = catalog = context.catalog
         self._notify = notify
@@ -108,8 +113,9 @@ class FormerPolicies(Listener):
         self._known_since = self._catalog.index
         for name in {*self._present, *self._catalog.policies.names()}:
             self.policy_changed(ServiceName(name))
-        # Call `applied` later to check the schema, because the catalog sets the
-        # snapshot's schema only after this method has returned.
+        # The snapshot's schema may turn stable cluster names on or off, which `applied`
+        # detects. Call it a moment later, because the catalog sets the snapshot's
+        # schema only after this method has returned.
         asyncio.get_running_loop().call_soon(self.applied, self._catalog.index, [])
 
     def _remember(self, service: str, policy: Policy) -> None:

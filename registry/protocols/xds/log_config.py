@@ -12,16 +12,19 @@ from registry.support.names.addresses import host_port
 
 # This header carries the routing key for ``consistent_hash``.
 KEY_HEADER = "x-registry-key"
-# A gateway derives a number below 100,000 from the routing key, and puts it into this
-# header. Envoy uses the number to choose a share of the traffic split.
+# This header keeps a routing key on one side of a traffic split. A gateway (an Envoy
+# for external clients) derives a number below 100,000 from the routing key, and puts it
+# into the header. The route then chooses the side by that number.
 SPLIT_HEADER = "x-registry-split"
 # This header is the only way to distinguish a retry from a first attempt in Envoy's
 # log.
 ATTEMPT_HEADER = "x-envoy-attempt-count"
 GRPC_STATUS = "grpc-status"
-# A response with a Content-Length is not a stream, so it is expected to end.
+# Envoy logs this response header so that we can tell ordinary responses from streams. A
+# response with a Content-Length is not a stream, so it is expected to end.
 LENGTH_HEADER = "content-length"
-# Carries the Content-Length on a gateway's internal hop.
+# A gateway passes each call from its public listener to an internal listener. Between
+# the two, it renames Content-Length to this header.
 INNER_LENGTH_HEADER = "x-registry-length"
 LABEL = "instance"
 # If Envoy finds no instance for a call, the log entry has no cluster. We name each
@@ -46,7 +49,10 @@ def endpoint_metadata(label: str) -> Document:
 
 
 def router_logs(grpc_service: Document) -> Document:
-    """Return the fields of a router filter that report each attempt of a call."""
+    """Return the settings that make Envoy report each attempt of a call to us.
+
+    They belong in the configuration of Envoy's router filter.
+    """
     return {
         "upstream_log": [_logger(grpc_service)],
         "upstream_log_options": {"upstream_log_flush_interval": f"{IN_FLIGHT_S}s"},

@@ -80,10 +80,11 @@ class ResourceCache:
         self._hosts = context.hosts
         self._defaults = context.config.load_balancing
         self.lane = context.pacer.lane("xDS")
-        # Each callback is called at most once per iteration of the event loop. It gets
-        # the services whose resources may have changed, or None for all. The set
-        # contains ``EVERY`` if the result of ``names``, or the route configuration for
-        # all services, may have changed.
+        # Callbacks that are told about changes, at most once per iteration of the event
+        # loop. The argument is the set of services whose resources may have changed, or
+        # None for all services. The set also contains ``EVERY`` if something that spans
+        # all services may have changed: the result of ``names``, or the route
+        # configuration ``ALL_ROUTES``.
         self.on_change: list[OnChange] = []
         self._changes = Changes(context, self._notify)
         self.former = self._changes.former
@@ -99,8 +100,9 @@ class ResourceCache:
         )
         self._building: dict[_Key, asyncio.Event] = {}
         self._counter = count()
-        # For each kind of client (``Listing``): the names of all clusters, and the
-        # value of ``Changes.outline`` when they were cached.
+        # Caches the result of ``names`` for each kind of client (``Listing``). A value
+        # is (version, names of all clusters). It is valid while its version equals
+        # ``Changes.outline``, which rises when the set of clusters changes.
         self._clusters: dict[Listing, tuple[int, Sequence[str]]] = {}
         context.listen(self.former)
         context.listen(self._changes)
@@ -110,9 +112,12 @@ class ResourceCache:
         await self._changes.run()
 
     def service_of(self, kind: ResourceType, name: str) -> str:
-        """Return the service (or ``EVERY``) whose permission a resource requires.
+        """Return the service that a resource belongs to, or ``EVERY`` for all services.
 
-        A listener's service can change when services are added or removed.
+        A client needs permission for that service to get the resource.
+
+        For a listener, the result can change when services are added or removed,
+        because a name such as ``Shop`` or ``shop:80`` may then lead to another service.
         """
         if kind is ResourceType.LISTENER:
             return self._changes.service_at(name)
@@ -134,7 +139,11 @@ class ResourceCache:
                 yield service
 
     def has_stable_names(self, client: Client, caller: ClientContext) -> bool:
-        """Return True if this client gets stable cluster names (see ``subsets``)."""
+        """True if this client gets stable cluster names instead of positional ones.
+
+        A stable name, such as ``shop/1.0/v2,v1``, keeps its meaning when the policy
+        changes. See ``subsets``.
+        """
         return self.former.allows_stable_names and _takes_stable_names(client, caller)
 
     def listing_for(self, client: Client, caller: ClientContext) -> Listing:
@@ -246,7 +255,9 @@ class ResourceCache:
             return self._changes.outline
         if kind in (ResourceType.CLUSTER, ResourceType.ENDPOINTS):
             failover = self._catalog.policies.in_force(service).failover
-            # Use a hash of the set, so that the cache does not keep old sets in memory.
+            # The stamp depends on the set of addresses that failovers must avoid. Use a
+            # hash of that set, so that old stamps in the cache do not keep old sets in
+            # memory.
             vacated = hash(self._catalog.vacated(service)) if failover else 0
             return vacated, *map(self._changes.stamp, (service, *failover))
         return self._changes.stamp(service)
@@ -367,9 +378,10 @@ class ResourceCache:
             service, ["*"], policy, self._defaults.strategy, client, listing
         )
         resource = Resource.of(service, routes.route_configuration(service, [host]))
-        # List the clusters that these routes need, so that a wildcard subscription
-        # keeps them. A local service's own cluster is not listed, because that cluster
-        # should disappear together with the service.
+        # Record which clusters these routes need. A wildcard subscription keeps those
+        # clusters for as long as the client has the routes. Leave out the main cluster
+        # of a local service, such as `shop`, because that cluster should disappear
+        # together with the service.
         needed = [c for c in routes.clusters_in([host]) if is_subset(c) or is_remote(c)]
         return replace(resource, clusters=frozenset(needed))
 
@@ -391,7 +403,8 @@ def _can_exist(kind: ResourceType, name: str, client: Client) -> bool:
     if kind is ResourceType.ROUTE and name == ALL_ROUTES:
         return True
     if kind is ResourceType.LISTENER and is_remote(name):
-        # Strip the port from a remote service's name. A local name needs no stripping,
-        # because local names may contain a colon.
+        # A listener's name may end with a port, as in `shop@west:80`. Remove the port
+        # before we validate the name. This is needed only for a service of another
+        # datacenter, because a local name such as `shop:80` is valid as it is.
         name = PORT.sub("", name)
     return "/" not in name and is_cluster_name(name)

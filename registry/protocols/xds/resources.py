@@ -43,7 +43,8 @@ STICKY_SPLITS_KEY = "registry_sticky_splits"
 # could break browsers' requests: many such ports refuse any HTTP/2 request that is not
 # gRPC.
 PASSES_HTTP2_KEY = "registry_passes_http2"
-# The name of Envoy's runtime layer that ``grpc.ejection_lease`` controls.
+# The name of the runtime layer (settings that Envoy gets by xDS) with which we suspend
+# Envoy's own ejections. See ``grpc.ejection_lease``.
 EJECTION_LAYER = "registry/ejections"
 VERSION_CHARS = 16
 # The closing bytes of a JSON document whose last field is a list.
@@ -118,9 +119,10 @@ class Resource:
     name: str
     # A hash of the content: the same on every replica, and after a restart.
     version: str
-    # The JSON, in pieces. There are several pieces only if the document ends with a
-    # long list. In that case, the first piece ends with an item of that list. Each
-    # following piece has a comma and more items, and the last piece is END.
+    # The resource's JSON, which is the concatenation of these pieces. Usually there is
+    # one piece. A document that ends with a long list is split between the items of
+    # that list. The first piece then ends with an item, each further piece has a comma
+    # and more items, and the last piece is END.
     pieces: tuple[bytes, ...] = field(compare=False, repr=False)
     # Only for routes: the clusters that a client's wildcard must include for as long as
     # the client has these routes.
@@ -128,7 +130,10 @@ class Resource:
 
     @classmethod
     def of(cls, name: str, document: Document) -> Resource:
-        """Return the resource for a document with ``@type``."""
+        """Encode a document as a resource.
+
+        The document must have the field ``@type``.
+        """
         pieces = (encoded(document),)
         return cls(name, version_of(pieces), pieces)
 

@@ -58,10 +58,10 @@ MAX_HELD_S = 300.0
 # A version that an Envoy seems to reject is sent again only after this pause.
 REJECTED_PAUSE_S = 5.0
 LEADER_CHECK_S = 1.0
-# How long new routes are delayed, so that Envoy can first get their clusters and
-# endpoints. A longer delay is safer for a busy Envoy. With positional cluster names,
-# however, calls can go to the wrong subset during the delay, so only clients with
-# stable names get the longer delay.
+# How long we delay new routes, so that Envoy can first get their clusters and
+# endpoints. A longer delay is safer for a busy Envoy, but only clients with stable
+# cluster names (see ``subsets``) get it. A positional name such as `shop/0` can change
+# its meaning with the policy, so calls can go to the wrong subset during the delay.
 ROUTES_DELAY_S, STABLE_ROUTES_DELAY_S = 0.8, 2.0
 
 _PATHS = {
@@ -157,10 +157,11 @@ class RestDiscovery:
     def _note(
         self, request: web.Request, kind: ResourceType, asked: DiscoveryRequest
     ) -> None:
-        # An Envoy that subscribes to all clusters asks for the endpoints of each
-        # cluster, possibly at other replicas. Such requests do not show which services
-        # the Envoy really calls. We recognize these requests by their timeout, which we
-        # set ourselves in the clusters that we send to the Envoy.
+        # Record which services the client calls. An Envoy that subscribes to all
+        # clusters also asks for the endpoints of each cluster, possibly at other
+        # replicas. Those requests do not show which services it really calls. We
+        # recognize them by their timeout: the clusters that we send tell Envoy to ask
+        # for endpoints with the timeout REST_TIMEOUT_MS.
         has_our_cluster = (
             kind is ResourceType.ENDPOINTS
             and asked.is_envoy
@@ -289,16 +290,18 @@ class Repeats:
     """Detects that an Envoy rejects a response. Over REST, Envoy sends no NACK.
 
     After a rejection, Envoy just asks again with the version that it had before. One
-    such repeat does not prove a rejection, because a response may be lost, and several
-    Envoys may share an id. We assume a rejection once the same version has been sent
-    several times on one connection without being accepted. Only hashes are kept,
-    because clients choose the ids and versions.
+    repeated request does not prove a rejection, because a response may be lost, and
+    several Envoys may share a node id. We assume a rejection once we have sent the same
+    version several times on one connection, and Envoy has still not accepted it.
+
+    Clients can send any text as a node id or a version, so we store only hashes of
+    them.
     """
 
     def __init__(self) -> None:
-        # Maps a subscription to one hash for each of its recent responses. The hash
-        # covers the connection, the version that the client had, and the version that
-        # we sent.
+        # The responses that we have recently sent. The key is a hash of an Envoy's node
+        # id and of what it asked for. The value has one hash per response, computed
+        # from the connection, the version that Envoy had, and the version that we sent.
         self._sent = BoundedMap[int, tuple[int, ...]](MAX_REMEMBERED)
 
     def is_rejected(

@@ -86,7 +86,7 @@ class RestResponse:
         self.follow()
 
     def follow(self) -> None:
-        """Refresh the response in the background if it is stale and requests wait."""
+        """Refresh a stale response in the background, if a request waits for it."""
         if self.waiting and self._stale != set() and self._follower is None:
             self._follower = asyncio.create_task(self._follow())
 

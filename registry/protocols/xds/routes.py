@@ -56,11 +56,13 @@ _MAX_GRPC_ATTEMPTS = 5
 # one that it has not tried yet. The number is high because with ``least_connections``,
 # a dead instance has the fewest open calls and wins nearly every time.
 _MAX_DRAWS = 1_000
-# Envoy gets one more attempt than our library. Envoy chooses the priority (zone) before
-# the instance, so it may try a zone's only instance twice.
+# Envoy gets one more attempt per call than our library, because it may waste one. It
+# first chooses a priority (a zone), and then an instance within it. If that zone has
+# only one instance, Envoy may try the same instance twice.
 _ATTEMPTS = MAX_ATTEMPTS + 1
-# With consistent hashing, Envoy never moves a retry to another priority level. So a
-# single call must be allowed enough failed attempts to get a dead instance ejected.
+# With consistent hashing, Envoy never moves a retry to a backup priority. A call gets
+# there only after the dead instance has been ejected. So we allow extra attempts,
+# enough for the failures of a single call to cause that ejection.
 _HASHED_ATTEMPTS = MAX_ATTEMPTS + DEFAULT.breaker.consecutive_connect_errors
 _CONDITIONS = {
     "connect_error": "connect-failure",
@@ -76,9 +78,10 @@ _ANOTHER_INSTANCE = extension(
 
 
 def listener(name: str, service: str) -> Document:
-    """Return the listener: the first resource that a gRPC client requests.
+    """Return the listener for a gRPC client that connects to ``xds:///NAME``.
 
-    The client's target is ``xds:///NAME``.
+    The listener is the first resource that the client requests. It tells the client to
+    get the routes of ``service``.
     """
     manager = typed(
         "filters.network.http_connection_manager.v3.HttpConnectionManager",

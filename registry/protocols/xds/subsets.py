@@ -55,7 +55,10 @@ _HEADER = re.compile(r"header\.[a-z0-9!#$%&'*+.^_`|~-]+(?<!-bin)")
 
 
 def is_cluster_name(name: str) -> bool:
-    """Return True if a service or one of its subsets can have this name."""
+    """True if this is a valid name for an xDS cluster of a service or of a subset.
+
+    The cluster need not exist.
+    """
     name = name.removesuffix(WEBSOCKET)
     return len(name) <= MAX_CLUSTER_CHARS and _CLUSTER.fullmatch(name) is not None
 
@@ -71,7 +74,7 @@ def service_in(cluster: str) -> str:
 
 
 def by_position(cluster: str) -> str:
-    """Return a cluster's name without the subsets that a stable name spells out."""
+    """Return a cluster's positional name: ``shop/1.0`` for ``shop/1.0/v2,v1``."""
     return "/".join(cluster.split("/")[:2])
 
 
@@ -91,10 +94,13 @@ def usable_routes(
 
 
 def subset_clusters(service: str, policy: Policy, *, is_stable: bool) -> list[str]:
-    """Return the clusters that a wildcard subscription needs for a policy's routes.
+    """Return the names of the clusters that a policy's routes lead to.
 
-    With stable names, a share of 0 % gets no cluster. With positional names it does,
-    because routes in Envoy's own configuration may refer to it.
+    A wildcard subscription must include these clusters.
+
+    A traffic split may give 0 % of the calls to a share. With stable names, such a
+    share gets no cluster. With positional names it gets one, because routes in Envoy's
+    own configuration file may refer to that cluster.
     """
     clusters: list[str] = []
     for route, names in usable_routes(service, policy, is_stable=is_stable):
@@ -104,7 +110,11 @@ def subset_clusters(service: str, policy: Policy, *, is_stable: bool) -> list[st
 
 
 def share_in_policy(cluster: str, policy: Policy) -> tuple[Route, int] | None:
-    """Return a cluster's route and share; None if the policy has no such cluster."""
+    """Find the route of a policy that a cluster belongs to.
+
+    Return the route, and the cluster's position in the route's traffic split. Return
+    None if the policy has no such cluster.
+    """
     position = by_position(cluster)
     for route, names in usable_routes(service_in(cluster), policy, is_stable=False):
         if position in names and cluster in (position, *_stable_names(names, route)):
@@ -113,9 +123,10 @@ def share_in_policy(cluster: str, policy: Policy) -> tuple[Route, int] | None:
 
 
 def share_in_name(cluster: str) -> tuple[Route, int]:
-    """Reconstruct a route and share from a stable cluster name.
+    """Like ``share_in_policy``, but build the route from the cluster's name alone.
 
-    For any other name, return a route to all instances.
+    That works for a stable name, which lists the route's subsets. For any other name,
+    return a route to all instances.
     """
     position = by_position(cluster)
     if cluster == position:

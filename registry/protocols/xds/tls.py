@@ -39,10 +39,11 @@ def require_tls(endpoint: Document, host: str) -> None:
 
 
 async def tls_options(instances: AsyncIterable[Instance]) -> Document:
-    """Return a cluster's TLS fields.
+    """Return the fields of a cluster that make Envoy call https instances with TLS.
 
-    There are at most two socket matches, as each costs Envoy a copy of the CA
-    certificates.
+    The instances share at most two TLS configurations (socket matches): one for those
+    with a host name, and one for those with an IP address. We keep the number low
+    because Envoy holds a copy of the CA certificates for each configuration.
     """
     has_names, ips = False, set()
     async for instance in instances:

@@ -51,7 +51,11 @@ Key = tuple[str, bool]
 
 @dataclass(frozen=True, slots=True)
 class Body:
-    """The bytes of one response, valid for one index and one second."""
+    """The bytes of one response to `GET /services/{name}`.
+
+    They show the service at the catalog index ``index``. They are valid only during the
+    second ``at_s``, because the order of the instances rotates every second.
+    """
 
     index: int
     at_s: int
@@ -93,7 +97,11 @@ class ServiceBodies:
         return self._clock.wall_ms() // 1000
 
     def at_once(self, name: str, wanted: InstanceFilter) -> Body | None:
-        """Return the current body, or None if building it would take too long."""
+        """Return the response body if it can be had without a pause.
+
+        Return None if building the body would block the event loop for too long. Call
+        ``build`` in that case.
+        """
         key, is_plain = (name, wanted is EVERY), wanted is HEALTHY or wanted is EVERY
         index, at_s = self._catalog.service_index(name), self.now_s()
         if not self._discovery.is_known(name):
@@ -102,7 +110,8 @@ class ServiceBodies:
             return _body(index, at_s, (render.service_head(name), render.SERVICE_END))
         kept = self._kept.get(key) if is_plain else None
         if isinstance(kept, _LargeList):
-            # Require exactly this second, because the clock may have been set back.
+            # Reuse the cached body only if it was built in this very second. If the
+            # clock has been set back, the body may be from a later second.
             if (kept.body.index, kept.body.at_s) == (index, at_s):
                 return kept.body
             if kept.body.size > JOINED_BYTES:

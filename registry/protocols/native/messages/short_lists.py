@@ -31,17 +31,21 @@ from registry.wire.times import time_of
 # about a millisecond.
 MAX_INSTANCES = 250
 
-# It is safe to search an instance's JSON for these bytes. Only the id and the host come
-# before this field, and JSON escapes any quote in their values.
+# We find an instance's heartbeat time by searching its JSON for these bytes. The search
+# cannot match too early: only the id and the host come before this field, and any quote
+# in their values is escaped.
 _HEARTBEAT = b'"last_heartbeat":"'
 
 
 class ShortList:
-    """The cached list of one service with one filter. Each read brings it up to date.
+    """The cached JSON of a small service's instances, for one filter.
 
-    Invariant: ``_text`` is the JSON of ``_instances``. Those are the instances that
-    match the filter. They come from one view of the service, which has the number
-    ``_view_number`` and the index ``_index``.
+    Each read brings the cache up to date.
+
+    Invariant: ``_text`` is the JSON of ``_instances``, which are the instances that
+    match the filter. They all come from the same view (an immutable snapshot of the
+    service). ``_view_number`` identifies that view, and ``_index`` is its catalog
+    index.
     """
 
     __slots__ = (
@@ -80,8 +84,10 @@ class ShortList:
         if is_outdated and not self._show():
             return None
         self._at_s, text, ends = at_s, self._text, self._ends
-        # The offset of the instance that comes first in this second. For instance 0,
-        # this is the end of the text, so the first slice below is empty.
+        # Rotate the list, so that a different instance comes first in each second.
+        # ``cut`` is the offset in ``text`` at which that instance begins. If it is
+        # instance 0, ``cut`` is the end of the text instead, and ``text[cut:]`` is
+        # empty.
         cut = ends[at_s % len(ends) - 1] if ends else 0
         return b"".join((self._head, text[cut:], text[: cut - 1], render.SERVICE_END))
 

@@ -61,7 +61,11 @@ _OBJECT = tested("must be an object", {"type": "object"}, lambda v: type(v) is d
 
 
 class Item(msgspec.Struct, frozen=True):
-    """One instance that a sync sends. Its id and registration are not validated yet."""
+    """One instance that a sync asks the registry to register.
+
+    ``service_id`` and ``registration`` are as the sync sent them. ``copy_of`` validates
+    them later.
+    """
 
     service_id: str
     registration: Mapping[str, object]
@@ -247,7 +251,11 @@ def changes(
 
 
 def names(body: bytes, warn: Warn = ignore) -> tuple[Fence, dict[ServiceName, str]]:
-    """Parse a request to reserve names: its fence, and the owner of each name."""
+    """Parse a sync's request to reserve service names.
+
+    Return the sync's fencing token, and the owner of each name. An owner is a part of
+    the sync's source, such as a namespace.
+    """
     found = _values(body, _NAMES, warn)
     return (found["term"], found["step"]), dict(found.get("names", ()))
 

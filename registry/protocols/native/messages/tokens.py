@@ -1,8 +1,10 @@
-"""The options and bodies of requests about tokens.
+"""Parses the options and bodies of the requests that manage tokens.
 
-An entry's fields are read by the rules of the tokens file. A write refuses unknown
-fields and options: a typo must not make a token last forever, or remove more entries
-than were meant.
+A token's fields are parsed by the same rules as an entry in the tokens file.
+
+A request that changes tokens is refused if it has an unknown field or option. If we
+ignored it, a typo could make a token last forever, or remove more entries than the
+client meant to remove.
 """
 
 import re
@@ -97,8 +99,9 @@ def read(
         _refuse_unknown(query, options, "query")
         given = values(options, query)
     except InvalidField as error:
-        # Raise the error without a field name. Otherwise `nearly_right` might drop that
-        # option and handle the request again.
+        # Raise the error again, but without the name of the invalid option. If the
+        # error named it, the module `nearly_right`, which corrects small mistakes in
+        # requests, might drop that option and run the request without it.
         raise InvalidField(error.detail) from None
     _refuse_unknown(sent := optional_object(body), table, "body")
     return given | Reading(sent).values(table)
@@ -134,7 +137,11 @@ def entry_of(sent: Fields) -> TokenEntry:
 
 
 def permissions_of(sent: Fields) -> Fields:
-    """Return the permissions to replace. A ``per_second`` of 0 lifts the limit."""
+    """Return the new values of the token permissions that a request changes.
+
+    Permissions that are not in the request are not in the result. A ``per_second`` of 0
+    removes the token's rate limit.
+    """
     sent = dict(sent)
     if sent.pop(_AS_DISCOVER.name, False):
         if "report" in sent:

@@ -91,10 +91,10 @@ class Broadcast:
         self.at = 0
 
     async def join(self, stream: Stream) -> None:
-        """Add a stream to the broadcast. It must have all events up to ``at``.
+        """Add a stream to the broadcast, and wait until it falls behind.
 
-        Return when the stream has fallen behind. The stream must then catch up on its
-        own.
+        The stream must already have all events up to the index ``self.at``. When this
+        method returns, the stream has left the broadcast, and must catch up on its own.
         """
         if not self._present:
             self.at = stream.at

@@ -78,8 +78,9 @@ class Feed:
         """``failing`` is a queue of services whose calls have just begun to fail.
 
         The code that counts reported calls adds services to the queue. The broadcast
-        takes each service out, and asks that service's callers to send their deferred
-        reports.
+        takes each service out, and sends a ``report`` event to the service's callers.
+        Callers may hold back the reports of their successful calls, and this event asks
+        them to send those reports now.
         """
         self._watch = watch
         self._discovery = discovery

@@ -69,10 +69,14 @@ class Stream:
         datacenters: frozenset[str] = frozenset(),
         part: Part | None = None,
     ) -> None:
-        """``names`` lists the watched services, or is None to watch all services.
+        """Create a stream that watches the services in ``names``.
 
-        "All" means the local services plus those of ``datacenters``, limited to
-        ``part`` if that is given. ``at`` is 0 before the first event.
+        If ``names`` is None, the stream watches all local services, and all services of
+        ``datacenters``. ``part``, if given, narrows this to the services that it
+        matches.
+
+        ``at`` is the log index up to which the client has all changes. It is 0 before
+        the first event.
         """
         self.wire = wire
         self.names = names
@@ -104,7 +108,7 @@ class Stream:
         return is_among(name, self.datacenters) and (not part or part.has(name))
 
     def write(self, block: Block) -> None:
-        """Send a block, or a part of one."""
+        """Send a block of events, or one piece of a long block, to the client."""
         self.events += block.events
         self.wire.write(block)
 

@@ -62,7 +62,11 @@ MAX_WAITING = 32
 
 
 class HttpWire:
-    """Implements ``Wire`` and ``ConnectionListener`` for a response that has begun."""
+    """The HTTP connection over which a stream's events are sent.
+
+    It writes the body of the response, after the headers have been sent. It implements
+    ``Wire`` and ``ConnectionListener``.
+    """
 
     def __init__(self, request: web.Request, gate: Gate, watchers: Watchers) -> None:
         self._request = request
@@ -145,8 +149,9 @@ class EventsApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        # All streams get the same events, so an event may name another service only if
-        # every client may see that service.
+        # An event can mention another service, for example the service that has
+        # replaced an instance at its address. All streams get the same events, so we
+        # show that service's name only if every client may see it.
         self._feed = Feed(
             context,
             context.watch,
@@ -219,8 +224,9 @@ class EventsApi(Endpoints):
             headers = self._headers() | header_of(warnings_of(request))
             response = web.StreamResponse(headers=headers | part_headers(part))
             response.force_close()
-            # A ConnectionError means that the client has disconnected. ``wire.lost``
-            # has then already ended the stream.
+            # A ConnectionError means that the client has disconnected. We can ignore
+            # the error, because the disconnect has already called ``wire.lost``, which
+            # ends the stream.
             with suppress(ConnectionError):
                 await response.prepare(request)
             stream.write(retry(uniform(*RETRY_MS)))

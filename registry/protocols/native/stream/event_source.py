@@ -34,14 +34,17 @@ ENTRY_BYTES = 500
 # many further instances at that address.
 MAX_OTHERS = 100
 
-# Maps a service to a pair for each changed instance: the index of the instance's last
-# change, and its event.
+# The events of changed instances, by service name. Each list has one pair per instance:
+# (the log index of the instance's last change, the event).
 Events = dict[str, list[tuple[int, bytes]]]
 
 
 @dataclass(frozen=True, slots=True)
 class Routed:
-    """A service and its policy at one index of the catalog."""
+    """The data for `GET /services/{name}/routing`.
+
+    These are a service's instances and its policy, both as of the log index ``index``.
+    """
 
     index: int
     policy: Policy
@@ -62,8 +65,9 @@ class EventSource:
         """``sees`` returns whether a service's name may be shown to every client."""
         self._sees = sees
         self._discovery = discovery
-        # Maps (service, is plain JSON) to the service's index and its rendered chunks.
-        # The flag is false if the chunks are formatted as events.
+        # The cache of rendered services. The key is (service name, format). The format
+        # is True for plain JSON, and False for server-sent events. The value is (the
+        # service's index, the rendered chunks).
         self._kept: Cache[tuple[str, bool], tuple[int, Sequence[bytes]]] = Cache(
             max_bytes, overhead=ENTRY_BYTES
         )
@@ -85,9 +89,9 @@ class EventSource:
         service_index = {key[0]: index for index, key in changes}
         is_panic = {name: discovery.is_panic(name) for name in service_index}
         instances = [(key, discovery.instance(key)) for key in newest]
-        # Put the services' elected leaders last. Recognize them by their tag, because
-        # `is_elected` is false for a leader that a link has copied from another
-        # datacenter.
+        # Put the services' elected leaders last, for the reason in the docstring. We
+        # recognize a leader by its tag `leader`. The field `is_elected` would miss a
+        # leader that a link has copied from another datacenter.
         instances.sort(key=lambda e: bool(e[1] and LEADER in e[1].registration.tags))
         policies = {name: discovery.policy(name) for name in service_index}
         crowds = {key: discovery.crowd(key) for key in newest}
@@ -163,13 +167,15 @@ class EventSource:
         crowd: Sequence[Instance] | None,
         policy: Policy | None,
     ) -> Sequence[Instance]:
-        """Return the other instances at an address that a client's pick might need.
+        """Return the instances to list in an event's field `others`.
 
-        ``crowd`` has all instances at the address, but an event shows only one of them,
-        the ``representative``. A pick with a filter or a route may need another
-        instance. Among instances with the same zone, subsets and tags, a pick takes
-        only the best, so only the best is returned. If there are still too many
-        instances, prefer those that can be picked without a tag filter.
+        Several instances can share an address, and ``crowd`` has all of them. An event
+        describes only one of them, the ``representative``. But a client that picks with
+        a filter or a route may need one of the others.
+
+        If several instances have the same zone, subsets and tags, a pick takes only the
+        best of them (see ``_rank``), so we leave out the rest. If more than MAX_OTHERS
+        remain, we prefer those that can be picked without a tag filter.
         """
         if not crowd:
             return ()

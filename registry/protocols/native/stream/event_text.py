@@ -149,8 +149,9 @@ def policy_event(
     """
     document = msgspec.to_builtins(policy and for_picks(policy))
     fields = {"service_name": name, "policy": document, "starting": starting}
-    # The following fields are sent next to `policy` instead of inside it, because older
-    # client libraries change how they retry as soon as `policy` is not null.
+    # The following fields are sent next to the field `policy`, not inside it. That way,
+    # `policy` can stay null even if they have values. This matters because older client
+    # libraries retry differently as soon as `policy` is not null.
     own = policy or DEFAULT
     breaker = msgspec.to_builtins(own.breaker)
     beside = {
@@ -164,7 +165,10 @@ def policy_event(
 
 
 def data_of(events: bytes) -> bytes:
-    """Return the JSON objects of joined events, with commas between them."""
+    """Extract the JSON object from each event, and join the objects with commas.
+
+    ``events`` is the text of one event, or of several as ``joined`` returns them.
+    """
     lines = events.split(b"\n")[1::3]
     return b",".join([line.removeprefix(b"data: ") for line in lines])
 

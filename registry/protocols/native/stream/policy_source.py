@@ -84,8 +84,8 @@ class PolicySource:
             stamp = index, others, others and self._catalog.vacated(name)
             if (kept := self._kept.get(name)) is not None:
                 (former, at), until_s, event = kept
-                # Compare the policies by identity, because with `==`, the metadata
-                # values 1 and true would be equal.
+                # Compare the policies with `is`, not with `==`. In Python, `1 == True`,
+                # so `==` would miss a change of a metadata value from 1 to true.
                 if former is policy and at == stamp and self._clock.now_s() < until_s:
                     return event
             event = await self.render(name, policy)

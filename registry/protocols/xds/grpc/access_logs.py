@@ -190,9 +190,9 @@ class LogStream:
         service = service_in(common.upstream_cluster)
         address = at.socket_address.address, at.socket_address.port_value
         for key in catalog.instances.keys_of(service, *address):
-            # Skip https instances. An entry without a label comes from an Envoy that
-            # calls these instances without TLS. Such calls fail even if the instances
-            # are healthy.
+            # Do not count the call against an https instance. The log entry has no
+            # label, which means that this Envoy calls https instances without TLS. Such
+            # calls fail even if the instance is healthy.
             if (one := catalog.shown(key)) and not tls_host(one.registration):
                 return f"{service} {host_port(*address)}"
         # Do not warn about clusters that the user defined.
@@ -210,8 +210,9 @@ class LogStream:
             self._drop(len(calls), "not_permitted", service_name=service)
             return
         said, token, address = self._said, access.token_name, self._call.caller.address
-        # If Envoy found no instance for the call, record a lookup. As with a failed
-        # pick, that can mark the service as down.
+        # If Envoy found no instance for the last call, record that this caller has
+        # looked up the service. As with a pick that finds no instance, the registry may
+        # then mark the service as down.
         is_missed = calls[-1].instance == NO_INSTANCE
         if is_missed and said is not None and access.allows(service):
             self._shared.context.lookups.note((service, PICK, said, token), address)

@@ -84,7 +84,10 @@ class Conversation[R: Versioned]:
             yield kind, subscription
 
     def respond(self) -> tuple[ResourceType, Response[R]] | None:
-        """Return the next response. Exhaust ``to_look_up`` before each call."""
+        """Return the next response to send and its resource type, or None.
+
+        Before each call, iterate over ``to_look_up`` to its end.
+        """
         found = self.subscriptions
         for kind in (
             ResourceType.CLUSTER,
@@ -120,9 +123,11 @@ class Conversation[R: Versioned]:
         return self.is_returning and kind not in self.subscriptions
 
     def _clusters_wait(self) -> bool:
-        """True if clusters must wait for a reconnected client's request for endpoints.
+        """True if we must not send clusters until the client has asked for endpoints.
 
-        Without delta xDS, only that request reveals which subset clusters to keep.
+        A client that has reconnected still uses the subset clusters of its old routes,
+        so our response must keep those clusters. Without delta xDS, we learn their
+        names only from the client's request for endpoints.
         """
         is_wildcard = self.subscriptions[ResourceType.CLUSTER].is_wildcard
         return (
@@ -133,9 +138,9 @@ class Conversation[R: Versioned]:
 
     def _routes_wait(self) -> bool:
         routes = self.subscriptions[ResourceType.ROUTE].unsent
-        # If a reconnected client has not asked for clusters yet, hold the routes back.
-        # That request can come late: Envoy does not ask for clusters while one of its
-        # clusters still lacks endpoints.
+        # Hold the routes back until a reconnected client has asked for clusters, so
+        # that the clusters arrive first. That request can come late, because Envoy does
+        # not ask for clusters while one of its clusters still lacks endpoints.
         if self._is_expected(ResourceType.CLUSTER):
             return bool(routes)
         clusters = self.subscriptions.get(ResourceType.CLUSTER)

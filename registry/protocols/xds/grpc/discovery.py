@@ -37,8 +37,8 @@ class GrpcDiscovery:
         self.pool = Pool(max_connections, has_tls=context.certificates is not None)
         self._shared = Shared(context, cache, rejections, bounds or Bounds(), self.pool)
         self.streams = Streams(self._shared)
-        # Each access log stream has its own connection. Half of the connections are
-        # left for discovery.
+        # Each access log stream takes a connection of its own. Allow only half as many
+        # of these streams as connections, so that the other half is left for discovery.
         self.logs = AccessLogs(self._shared, max_connections // 2)
         self.server = Server(self.streams, self.logs, context.certificates)
         cache.on_change.append(self.streams.changed)

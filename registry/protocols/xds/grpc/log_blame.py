@@ -37,12 +37,15 @@ MAX_INSTANCES = 10_000
 LEARNED_PER_S = 32
 # If a service has had no success at all, a call must wait this long to count as hung.
 UNKNOWN_S = 2.5
-# For this long after a successful call, slow calls are excused, and so are failures on
-# URL paths that have never worked.
+# For this long, a successful call counts as evidence that the service or instance
+# works. During that time, the circuit breakers ignore failures on URL paths that have
+# never worked. After a quick success, they also ignore the instance's slow calls, if a
+# routing key chose the instance.
 WORKS_FOR_S = 60.0
-# After a call to an instance has succeeded, the instance's failures are excused for a
-# while if the client chose their routing keys. That time is GAPS times the interval
-# between the instance's last two successes, but at least MIN_WORKS_FOR_S.
+# If routing keys choose the instance, the circuit breakers ignore an instance's
+# failures for a while after each of its successes (rule 3 above). That time is GAPS
+# times the interval between the instance's last two successes. It is at least
+# MIN_WORKS_FOR_S, and at most WORKS_FOR_S.
 GAPS, MIN_WORKS_FOR_S = 5, 10.0
 ASK_EVERY_S = 2.0
 # The approximate memory needed to track one URL path, and one instance.
@@ -57,9 +60,9 @@ class _Clients(Struct, gc=False):
 
     failed_by: int = 0
     passed_by: int = 0
-    # A client's success counts as evidence that calls work, for a limited time. That
-    # time ends at ``until_s`` for the most recent successful client, and at
-    # ``former_until_s`` for the second most recent.
+    # For a limited time after a client's success, we take it as evidence that calls
+    # work. `until_s` is when that time ends for the client that succeeded last.
+    # `former_until_s` is when it ends for the client that succeeded before that one.
     until_s: float = -inf
     former_until_s: float = -inf
 
@@ -75,11 +78,12 @@ class _Clients(Struct, gc=False):
 
 
 class _Instance(Struct, gc=False):
-    # The times of the instance's last success, and of its last success that was not
-    # slow.
+    # `passed_s` is when a call to this instance last succeeded. `quick_s` is the same,
+    # but does not count slow calls.
     passed_s: float = -inf
     quick_s: float = -inf
-    # Until this time, failures with client-chosen routing keys are excused.
+    # Until this time, the instance counts as working, so the circuit breakers ignore
+    # its failures if a routing key chose the instance. See GAPS.
     works_until_s: float = -inf
     clients: _Clients = field(default_factory=_Clients)
     quotas: Quotas = field(default_factory=Quotas)
@@ -94,8 +98,9 @@ class Blame:
         self._passed_s = -inf
         self._second = self._learned = 0
         self._clients = _Clients()
-        # Whether calls to the service succeed anywhere in the cluster. Used only while
-        # no working path is known.
+        # Whether the traffic metrics show recent successful calls to the service, from
+        # any caller. We use this only while `_paths` is empty, that is, until Envoy's
+        # logs have shown a URL path that works.
         self._is_working = False
         self._asked_s = -inf
 
@@ -116,9 +121,10 @@ class Blame:
         self._asked_s = now_s
 
     def works_elsewhere(self) -> bool:
-        """True if no URL path is known to work, but other callers' calls succeed.
+        """True if Envoy's logs show no success yet, but other callers' calls succeed.
 
-        Failures are then excused for all instances. If we excused only instances with
+        In that case we know no URL path that works, and the circuit breakers ignore the
+        failures of all instances. If they ignored only the failures of instances with
         known successes, the remaining instances would look worse by comparison.
         """
         return not self._paths and self._is_working
@@ -137,8 +143,9 @@ class Blame:
         if not is_slow:
             one.quick_s = now_s
         if call.status >= FIRST_ERROR_STATUS:
-            # An error status does not show that a path works: any path can be refused
-            # quickly.
+            # The call did not count as a failure, but its status is an error, such as
+            # 404. That does not show that the URL path works, because an instance can
+            # quickly refuse a request for any path.
             return
         self._passed_s = now_s
         self._clients.passed(call.client, now_s + WORKS_FOR_S)
@@ -156,8 +163,9 @@ class Blame:
         waited_s, passed_s = call.waited_s, self._of(call).passed_s
         if waited_s < ALONE_S or passed_s > now_s - waited_s:
             return False
-        # A stream or a long poll counts as hung only if other instances have responded
-        # meanwhile.
+        # A call that was not cancelled may be a stream or a long poll, which is meant
+        # to stay open. It counts as hung only if other instances have responded while
+        # it waited.
         others_respond = self._passed_s > now_s - waited_s
         if call.outcome != "cancelled" and not others_respond:
             return False
@@ -182,10 +190,11 @@ class Blame:
         return call.outcome == "timeout" or now_s - self._passed_s < WORKS_FOR_S
 
     def serves_others(self, call: LoggedCall, now_s: float) -> bool:
-        """True if a failure with a client-chosen routing key is excused.
+        """True if the circuit breakers should ignore this failure.
 
-        A failure is excused if its URL path has never worked, or if the instance has
-        had a recent success.
+        This is for a call whose routing key chose the instance. The failure is ignored
+        if the call's URL path has never worked while other paths do, or if the instance
+        has had a recent success.
         """
         is_strange = bool(self._paths) and self._path_of(call) not in self._paths
         return is_strange or now_s < self._of(call).works_until_s

@@ -34,7 +34,11 @@ def key_hash_of_client(address: str) -> int:
 
 
 class Quotas:
-    """Counts the recent calls to one instance, by the hash bucket of their client."""
+    """Enforces each client's quota of calls to one instance.
+
+    It counts the recent calls of each client. A client is identified by a hash bucket
+    of its address (``key_hash_of_client``), so several clients may share a count.
+    """
 
     __slots__ = ("_counts", "_period")
 

@@ -60,8 +60,9 @@ _FAILURES = {
     "upstream_connection_termination": "reset",
     "upstream_protocol_error": "reset",
 }
-# Maps gRPC codes to HTTP statuses as in google/rpc/code.proto, except that
-# UNIMPLEMENTED (12) is 404, because any caller can cause it.
+# Maps gRPC status codes to HTTP statuses, as google/rpc/code.proto does. The exception
+# is UNIMPLEMENTED (12), which we map to 404 instead of 501. Any caller can cause it by
+# calling an unknown method, so it must not count as a server error.
 _HTTP_STATUSES = {
     "0": 200, "1": 499, "2": 500, "3": 400, "4": 504, "5": 404, "6": 409, "7": 403,
     "8": 429, "9": 400, "10": 409, "11": 400, "12": 404, "13": 500, "14": 503,
@@ -83,8 +84,9 @@ class LoggedCall(Struct, gc=False):
     path: str = ""
     # A hash of the end client's address, as the gateway saw it.
     client: int = 0
-    # `is_sticky` is true if the call's routing key also chose the service's version.
-    # `is_surplus` is true if the call exceeds its client's quota.
+    # `is_sticky` is true if the call's routing key chose the side of a traffic split,
+    # and so the service's version. `is_surplus` is true if the client has made more
+    # calls than its quota allows; see ``log_clients``.
     is_sticky: bool = False
     is_surplus: bool = False
     # True if the response was incomplete when Envoy logged the call, although no error
@@ -158,13 +160,16 @@ def call_in(
     key_hash = key_hash_of(headers[KEY_HEADER]) if KEY_HEADER in headers else 0
     if kind == UpstreamPeriodic and not status:
         outcome = SUSPECT
-    # The call was already counted while it was in flight.
+    # A call that took longer than IN_FLIGHT_S was already logged and counted once,
+    # while it was still running. This entry may count it a second time.
     elif took_s > IN_FLIGHT_S and label:
         is_fine = outcome == "success" and status < FIRST_ERROR_STATUS
         if is_fine and common.time_to_first_upstream_rx_byte.seconds < IN_FLIGHT_S:
             return None
-        # If a call was already counted as hung, the comparison of versions counts the
-        # call a second time only if it finally fails. Our client library does the same.
+        # The call may already have been counted as hung. When versions are compared, it
+        # should count a second time only if it has finally failed. Otherwise we mark it
+        # as a retry, because the comparison leaves out retries. Our client library does
+        # the same.
         is_retry |= is_fine or (not status and outcome in ("cancelled", SUSPECT))
     call = LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
     call.method, call.path = request.request_method, request.path[:_MAX_PATH_CHARS]
@@ -231,10 +236,12 @@ def _result(common: Any, status: int) -> tuple[str, float]:
 
 
 def _refused_too_early(common: Any) -> bool:
-    """True if Envoy refused a certificate only because its cluster was out of date.
+    """True if Envoy refused a valid certificate because its cluster was out of date.
 
-    A cluster lists the IP addresses that certificates may have. Envoy may get a new
-    https endpoint before it gets the updated cluster that lists the endpoint's address.
+    An xDS cluster lists the IP addresses that an instance's certificate may have. Envoy
+    may learn of a new https instance before it gets the cluster that lists the new
+    address, and then refuses the certificate. We detect this from Envoy's error
+    message: the certificate's names (SANs) in it include the instance's own host.
     """
     names = common.upstream_transport_failure_reason.partition("SANs are [")[2]
     host = common.custom_tags[LABEL].partition(" ")[2].rpartition(":")[0].strip("[]")

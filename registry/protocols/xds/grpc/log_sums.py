@@ -83,8 +83,9 @@ class LogSums:
             )
             is_chosen, can_wait = excuses_keys and call.key_hash > 0, False
             if call.is_sticky and is_split and excuses:
-                # Assume that the routing key chose the instance, because the routing
-                # key chose the version, and the version may have only one instance.
+                # The routing key chose the version, and that version may have only one
+                # instance. So treat the call as if the routing key had chosen the
+                # instance.
                 is_chosen = True
                 blame.apply_quota(call, now_s)
             if call.is_unfinished and blame.has_hung(call, now_s):
@@ -100,8 +101,10 @@ class LogSums:
                 can_wait = is_enough or _recent_all_passed(kept)
             elif meaning in PASSED:
                 is_slow = call.latency_ms > settings.slow_ms
-                # Slow calls are reported individually, because an aggregate cannot mark
-                # one of its calls as slow.
+                # Report a slow call on its own, because an aggregate cannot mark one of
+                # its calls as slow. But if a routing key chose the instance, and the
+                # instance has recently responded quickly, the slow call goes into the
+                # aggregate.
                 can_wait = not is_slow or (is_chosen and blame.is_quick(call, now_s))
                 if not call.is_unfinished:
                     blame.passed(call, now_s, is_slow=is_slow)
@@ -128,9 +131,9 @@ class LogSums:
         calls, in_a_row = self._kept.pop(key, []), []
         while calls and calls[-1].outcome != "success":
             in_a_row.append(calls.pop())
-        # An aggregate's sampled latencies stand for all its calls. If a call exceeds
-        # its client's quota, its latency is not sampled, so such calls get an aggregate
-        # of their own.
+        # Report the calls that exceed their client's quota in a separate aggregate. We
+        # do not sample their latencies. In a shared aggregate, the latencies sampled
+        # from the other calls would count for these calls too.
         surplus = [call for call in calls if call.is_surplus]
         others = [call for call in calls if not call.is_surplus]
         for some in filter(None, (surplus, others, in_a_row)):

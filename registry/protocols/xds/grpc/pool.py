@@ -50,10 +50,10 @@ class Pool:
         self.connections: Holdings[Peer] = Holdings()
         # The estimated memory of each stream, in bytes.
         self.memory: Holdings[object] = Holdings()
-        # The memory of the connections opened within the last LINGERS_S. It is added to
-        # a user's total, so that a user who opens connections quickly is refused
-        # earlier. The reason is that refused connections also take memory until gRPC
-        # closes them.
+        # The memory of the connections that were opened within the last LINGERS_S. Even
+        # a refused connection takes memory until gRPC closes it. So we add this memory
+        # to a user's total, and a user who opens connections quickly is refused
+        # earlier.
         self._young: Holdings[Peer] = Holdings()
         # The memory limit for all streams. It is 0 (no limit) until ``shed`` has run.
         self._max_bytes = 0
@@ -91,9 +91,10 @@ class Pool:
             if why := self.connections.refusal(user, limit):
                 raise _refused(f"this replica has {limit} xDS connections", why)
             self.connections.put(user, peer)
-        # Never refuse a stream's first claim for lack of memory. That claim is charged
-        # to the client's address, which well-behaved clients may share with a client
-        # that leaks streams.
+        # Never refuse a stream for lack of memory in its first call of ``claim``. At
+        # that point we do not know its token, so the stream is charged to the client's
+        # address. Well-behaved clients may share that address with a client that leaks
+        # streams.
         may_refuse = self._max_bytes and self.memory.user_of(stream)
         before = self.memory.held_by(user)
         share_bytes = self._connection_bytes // self._counts[peer]

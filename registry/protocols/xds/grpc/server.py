@@ -35,8 +35,9 @@ OPTIONS = {
     # clients.
     "grpc.so_reuseport": 0,
     "grpc.max_receive_message_length": MAX_REQUEST_BYTES,
-    # With BDP probes, gRPC buffers megabytes for each stream that sends faster than we
-    # read.
+    # Turn off the probes with which gRPC measures the bandwidth-delay product (BDP) to
+    # size its buffers. With them, gRPC buffers megabytes for each stream that sends
+    # faster than we read.
     "grpc.http2.bdp_probe": 0,
     "grpc.server_handshake_timeout_ms": 10_000,
     # Close idle connections, so that a refused client cannot keep its connection. gRPC

@@ -69,14 +69,16 @@ _SHOWN_CHARS = 200
 # A response above this size counts towards the stream's memory until the client has
 # read it.
 _SMALL_RESPONSE_BYTES = 16 * 1024
-# The most lookups that are recorded immediately for one request. A periodic task
-# records the stream's other lookups within seconds.
+# The registry records which services each client looks up. For one request, we record
+# at most this many services at once. A periodic task records the stream's other
+# services within seconds.
 _NOTED_AT_ONCE = 100
 # A stream is authenticated again at this interval, so that its token counts as in use.
 ADMIT_EVERY_S = 600.0
 PARTITIONED = "this replica has lost its leader; ask another one"
 
-# Charges a stream to a user's share of the limits. Raises TooManyWatchers.
+# The type of a function that takes a stream and a user, and counts the stream towards
+# that user's share of the limits. It raises TooManyWatchers if the stream does not fit.
 Claim = Callable[[Any, str], None]
 
 log = structlog.get_logger()
@@ -104,9 +106,10 @@ class Bounds:
     # If this replica has not heard from a leader for this long, it sends its clients to
     # other replicas.
     silence_s: float = 15.0
-    # While it sends clients away, the replica alternately closes its port for
-    # `closed_s` and opens it for `open_s`. gRPC clients retry within 1.2 s, so they
-    # find the port closed and move on.
+    # To send its clients away, the replica closes its port for `closed_s`. gRPC clients
+    # reconnect within 1.2 s, so they find the port closed and try another replica. The
+    # replica then opens the port for `open_s`, and repeats this cycle. ``discovery``
+    # explains why the port cannot stay closed.
     closed_s: float = 3.0
     open_s: float = 12.0
     # How often timeouts and tokens are checked.
@@ -311,7 +314,9 @@ class Stream:
         # response was sent, and `_versions` has the version that was sent last.
         self._sent_s: dict[ResourceType, float] = {}
         self._versions: dict[ResourceType, str] = {}
-        # By resource type: maps a resource's name to its service, if the two differ.
+        # For each resource type, this maps a resource's name to the service that it
+        # belongs to, such as `shop/0` to `shop`. Resources that have the same name as
+        # their service are left out.
         self._services: dict[ResourceType, dict[str, str]] = {
             kind: {} for kind in ResourceType
         }
@@ -322,9 +327,9 @@ class Stream:
         # For each route configuration that the client got on an earlier stream: the
         # catalog index at which the configuration was sent.
         self._earlier_routes: dict[str, int] = {}
-        # We renew Envoy's runtime layer (see ``ejection_lease``) only after the client
-        # has sent a request for it. The ACK of the previous renewal counts as such a
-        # request.
+        # The state of the lease that suspends Envoy's own ejections; see
+        # ``ejection_lease``. We renew the lease only after Envoy has asked for it.
+        # Envoy's ACK of the previous renewal counts as asking.
         self._wants_lease, self._lease_due_s = False, -inf
 
     def touch(self, services: AbstractSet[str]) -> None:
@@ -338,7 +343,9 @@ class Stream:
             subscription.touch({name for name, its in others if its in services})
             if EVERY in services:
                 subscription.needs_listing = subscription.is_wildcard
-                # A listener's name may now mean another service.
+                # Look up all listeners again. A listener's name, such as `Shop` or
+                # `shop:80`, may lead to a different service after services have been
+                # added or removed.
                 if kind is ResourceType.LISTENER:
                     subscription.touch_all()
             if subscription.is_stale:
@@ -350,9 +357,10 @@ class Stream:
         self._wake.set()
 
     def lookups(self) -> Iterator[Seen]:
-        """Yield a lookup record for each service that the client watches.
+        """Yield a record for each service that the client watches.
 
-        It is safe to await between two items.
+        The registry uses these records to know the callers of each service. It is safe
+        to await between two items.
         """
         access, said = self._access, self._said
         if access is None or said is None:
@@ -375,10 +383,11 @@ class Stream:
         subscriptions = dict(self._conversation.subscriptions)
         clusters = subscriptions.get(ResourceType.CLUSTER)
         if clusters is None and self._conversation.is_returning:
-            return  # A reconnected client may yet subscribe to all clusters.
+            return  # Too early to tell: it may yet subscribe to all clusters.
         if clusters is not None and clusters.is_wildcard:
-            # A gateway does not count as calling all services: its routes show which
-            # services it calls.
+            # A client that subscribes to all clusters counts as calling all services. A
+            # gateway is the exception: it names its services (``_only``), and its
+            # subscriptions to routes show which services it calls.
             if not self._only:
                 yield EVERYTHING
             # A client with a wildcard for clusters asks for the endpoints of every

@@ -102,7 +102,8 @@ class OpenStreams[S: Served](ABC):
 
     async def run(self) -> None:
         """Check the streams, until cancelled."""
-        # Use a separate lane, or the checks would wait behind all the busy streams.
+        # Use a separate lane (a queue of the pacer). In the lane that the streams use,
+        # these checks would have to wait behind all the busy streams.
         shared, lane = self._shared, self._shared.context.pacer.lane("xds checks")
         while True:
             await asyncio.sleep(shared.bounds.check_every_s)

@@ -159,11 +159,13 @@ class Subscription[R: Versioned]:
         if self.is_wildcard:
             if not was_wildcard:
                 self.needs_listing = self._owes_response = True
-                # Mark the resources of the response in flight for sending again. The
-                # client will accept that response, so it must be told if any of those
-                # resources have been removed since.
+                # The client may not have received our last response yet. It will accept
+                # the resources in that response, even if they have been removed since.
+                # So send their current state again, which tells the client of any
+                # removal.
                 self._owe(self._last_changed)
-            # The unsubscribed names will be removed, unless the wildcard covers them.
+            # Look up the unsubscribed names again. The lookup removes each one that the
+            # wildcard does not cover.
             self._stale |= names
             return
         if was_wildcard:
@@ -242,7 +244,9 @@ class Subscription[R: Versioned]:
             self._owed.discard(name)
         is_same = _version(self._sent.get(name)) == _version(resource)
         if resource is None and not (self._is_delta or self._is_root):
-            # State-of-the-world responses of this type cannot express a removal.
+            # The resource is gone, but we cannot tell the client. Without delta xDS, a
+            # response for routes or endpoints has no way to express a removal. So just
+            # forget the resource.
             self._sent.pop(name, None)
             self._unsent.pop(name, None)
             self._owed.discard(name)
