@@ -67,11 +67,11 @@ class Consensus(Protocol):
         """Like ``wait_applied``, but the entry is also on this replica's disk."""
 
     def may_apply(self, part: bytes) -> bool:
-        """True if an entry that is not applied yet may contain the bytes ``part``.
+        """True if the bytes ``part`` may occur in a log entry that is not applied yet.
 
-        This searches this replica's log. The result is always True while the replica is
-        joining: the replica may have lost its disk, and the log on that disk may have
-        been longer.
+        This searches the replica's own log. While the replica is still joining the
+        cluster, the result is always True. Such a replica may have lost its disk, and
+        the lost log may have had entries that the current log still lacks.
         """
 
     def view(self) -> ClusterView:

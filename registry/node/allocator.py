@@ -24,10 +24,13 @@ _IS_GLIBC = hasattr(_libc, "gnu_get_libc_version")
 def return_large_blocks_at_once() -> None:
     """From now on, release each large block to the kernel when it is freed.
 
-    By default, glibc raises its threshold for large blocks to the size of the largest
-    block freed so far. A dict whose keys come and go replaces its table regularly, and
-    the catalog's tables have up to 10 MB each. Several old tables would then stay
-    resident together.
+    glibc releases a freed block at once if its size reaches a threshold. By default,
+    glibc keeps raising that threshold to the size of the largest block freed so far.
+    This function fixes the threshold at LARGE_BYTES instead.
+
+    This matters for the catalog's dicts. A dict whose keys come and go regularly
+    replaces its hash table, and these tables have up to 10 MB each. With the raised
+    threshold, several freed tables would stay in memory at the same time.
     """
     if _IS_GLIBC:
         _libc.mallopt(_M_MMAP_THRESHOLD, LARGE_BYTES)

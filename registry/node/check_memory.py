@@ -1,9 +1,12 @@
-"""Limits health check workers and idle TLS connections to the spare memory.
+"""Keeps the memory that health checks use within what the replica can spare.
 
-Workers and idle connections only save CPU time, so the replica releases them before it
-considers its memory low. Like the caches, the connections may use whatever memory is
-spare. The limit on idle TLS connections also applies to probes in flight, since each
-probe can hang while it holds a TLS connection.
+Worker processes and idle TLS connections take memory, and their only benefit is to save
+CPU time. So the replica gives them up before it considers its memory low. Like the
+caches, the connections may use whatever memory is spare.
+
+This module computes how many TLS connections fit into the spare memory. That number
+limits the idle connections. It also limits the running probes, because each probe can
+hang while it holds a TLS connection.
 """
 
 import os
@@ -59,7 +62,11 @@ class CheckMemory:
         yield from self.limit_tls(max_tls)
 
     def limit_tls(self, count: int) -> Iterator[None]:
-        """Close the replica's own TLS connections beyond this number, in steps."""
+        """Close idle TLS connections, a few per step, until at most ``count`` remain.
+
+        This affects the connections that health checks keep open in the replica's own
+        process, not those in the worker processes.
+        """
         for left in range(self._kept.tls_count, count, -CLOSED_AT_ONCE):
             self._kept.limit_tls(left)
             yield

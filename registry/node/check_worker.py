@@ -55,7 +55,11 @@ class Setup(msgspec.Struct):
 
 
 def setup_of(health: HealthCheckConfig, former: Setup | None = None) -> Setup:
-    """Build a Setup with the current CA file, reusing ``former.code`` if given."""
+    """Build the first message for a worker, with the CA file's current content.
+
+    If an earlier message is given as ``former``, the sizes and mtimes of the modules
+    (``code``) are copied from it, instead of being read from disk again.
+    """
     authorities = b""
     with suppress(OSError):  # The replica reports an unusable file elsewhere.
         if file := health.tls_ca_file or ssl.get_default_verify_paths().cafile:

@@ -1,14 +1,17 @@
-"""Keeps the HTTP and xDS connections within the memory that is really left.
+"""Closes HTTP and xDS connections when the process runs out of memory.
 
-A process hardly shrinks when connections close, but new connections reuse that memory.
-So the size of the process alone is no reason to close connections. Connections are
-closed when the process *grows* beyond a ceiling just below its memory limit, whether
-through connections or through the replicated state.
+A process hardly shrinks when connections close, but new connections reuse the freed
+memory. So a large process alone is no reason to close connections. They are closed when
+the process *grows* beyond a ceiling just below its memory limit. It does not matter
+whether the connections or the replicated state caused that growth.
 
-The HTTP port and the xDS port share this memory. The port whose largest client uses
-more memory closes connections first. To achieve that, the other port's allowance is
-raised by the difference between the two largest clients. All amounts are measured in
-multiples of the memory of one HTTP connection.
+The HTTP port and the xDS port share this memory, and each port gets an allowance. We
+compare the client that uses the most memory on the HTTP port with the one that does on
+the xDS port. The port with the larger of the two clients should close connections
+first. So the difference between the two clients is added to the allowance of the other
+port.
+
+The unit of all amounts is the memory of one HTTP connection.
 """
 
 import asyncio
@@ -27,10 +30,11 @@ TRIM_EACH_S = 1.0
 # Connections are closed when the process grows beyond this share of its memory limit
 # (the ceiling). ``memory_budget`` evicts caches and traffic metrics before that.
 CEILING_SHARE = 0.93
-# Above the ceiling, further connections may stay as long as the process does not grow.
-# But each time that they stay, the process can grow by GROWTH_BYTES before that is
-# noticed, so an endless leak would creep up to the memory limit. Beyond this share of
-# the limit, further connections are always closed.
+# Above this share of the memory limit, additional connections are always closed.
+# Between CEILING_SHARE and this share, they may stay open as long as the process does
+# not grow. That rule alone is not enough: each time that it lets connections stay, the
+# process can grow by GROWTH_BYTES unnoticed, so an endless leak would creep up to the
+# memory limit.
 LAST_SHARE = 0.96
 # Each port's connections may always use this share of the memory limit. Closing
 # connections below this share would save little.
@@ -100,7 +104,12 @@ class ConnectionMemory:
         yield from api.shed(int(max(self._least, of_http + room + max(0, xds_lead))))
 
     def fitting(self, resident_bytes: int, count: float, sockets: int = 0) -> int:
-        """Return how many connections fit, given that ``count`` are open now."""
+        """Return the number of open connections that the memory allows in total.
+
+        ``resident_bytes`` is the current size of the process, and ``count`` is the
+        number of connections that are open now. ``sockets`` is the number of open
+        sockets, if that differs from ``count``.
+        """
         returned_bytes = max(0, self._resident_bytes - resident_bytes)
         self._resident_bytes = resident_bytes
         self._capacity -= returned_bytes / self._each_bytes

@@ -1,10 +1,12 @@
 """Chooses a replica's event loop: uvloop, unless that would kill the process.
 
-uvloop tries io_uring, and falls back if the call fails. But a seccomp filter may kill
-the calling process instead of failing the call. Up to our release 0.3.0, the filter in
-our systemd unit did that if systemd did not know io_uring, as on RHEL 8. On such a
-system only the calling thread dies, so the replica would hang silently. uvloop has no
-setting that stops it from trying io_uring.
+uvloop tries to use Linux's io_uring, and no setting turns that off. If the system call
+returns an error, uvloop works without io_uring. But a seccomp filter (a list of allowed
+system calls) may kill the process instead of returning an error.
+
+Up to our release 0.3.0, our own systemd unit had such a filter on systems whose systemd
+did not know io_uring, such as RHEL 8. On those systems the filter kills only the thread
+that made the call, so the replica would hang silently.
 """
 
 import asyncio
@@ -65,7 +67,10 @@ def _has_filter() -> bool:
 
 
 def _is_uvloop_killed() -> bool:
-    """Start uvloop in a child process, which inherits the seccomp filter."""
+    """True if the seccomp filter kills a process that starts uvloop.
+
+    To find out, start uvloop in a child process, which inherits our filter.
+    """
     try:
         code = subprocess.call(
             [sys.executable, "-P", "-c", _TRIAL],

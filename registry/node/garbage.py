@@ -20,24 +20,29 @@ from collections.abc import Callable
 from types import FunctionType
 
 GROWTH_PERCENT = 10
-# A freeze happens when the catalog has grown by GROWTH_PERCENT. The required growth is
-# clamped to between LEAST_GROWTH and MAX_GROWTH new registrations. Fewer than
-# LEAST_GROWTH new registrations do not slow a collection down, but more than MAX_GROWTH
-# would.
+# `gc.freeze` is called again when the catalog has grown by GROWTH_PERCENT. But at least
+# LEAST_GROWTH new registrations are needed, because fewer do not slow a garbage
+# collection down. And MAX_GROWTH new registrations are always enough, because more
+# would slow it down.
 LEAST_GROWTH, MAX_GROWTH = 1_000, 4_000
 CHECK_EVERY_S = 1.0
-# The collector's thresholds for its three generations. Reference counting frees nearly
-# all garbage, so a collection mostly visits living objects, and visiting 5,000 objects
-# takes about 2 ms (see `bench callbacks`). A growing catalog adds about 8 objects per
-# registration, and those objects are frozen before the second generation is collected.
+# The arguments of `gc.set_threshold`, one for each generation of the collector. The
+# first generation is collected after 5,000 new objects. Nearly all of them are still
+# alive, because reference counting has already freed the garbage. Visiting them takes
+# about 2 ms (see `bench callbacks`). Each new registration adds about 8 objects, so a
+# growing catalog triggers `gc.freeze` before the second generation is collected.
 THRESHOLDS = (5_000, 10, 50)
 
 
 def tune() -> None:
-    """Collect the garbage from imports, freeze live objects, and collect less often.
+    """Set up the garbage collector at the start of the process.
 
-    Call this before the catalog is read, because 100,000 instances would add 40 ms to
-    the collection.
+    This runs one collection, to free the garbage that the imports left. It then
+    excludes the surviving objects from later collections (``gc.freeze``), and makes
+    collections less frequent.
+
+    Call this before the catalog is loaded. With 100,000 instances in memory, the
+    collection would take 40 ms longer.
     """
     _drop_annotations()
     gc.collect()

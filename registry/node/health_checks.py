@@ -54,13 +54,19 @@ def prober_of(
 
 
 def max_probes(soft_limit: int) -> int:
-    """Return how many probes may run at once, for checks or for second opinions.
+    """Return how many health check probes may run at the same time.
 
-    These probes get three quarters of the file descriptors that are set aside for
-    checks. The last quarter is for port probes of synced instances, retries, DNS, and
-    the fair-share reserve, which allows some probes beyond this limit. Idle connections
-    are closed to make room for probes. Worker processes do not raise the limit, because
-    if the workers fail, the leader must make all probes itself.
+    The limit covers scheduled checks and second opinions (a failed probe that another
+    replica repeats). ``soft_limit`` is the process's limit on open files, a part of
+    which is set aside for checks. These probes get three quarters of that part. The
+    last quarter is for:
+
+    - probing the ports of instances that a sync has registered,
+    - retries and DNS lookups,
+    - a few probes beyond this limit, which keep it fair (see ``health.fair_queue``).
+
+    Idle connections are closed to make room for probes. Worker processes do not raise
+    the limit, because if the workers fail, the leader must make all probes itself.
     """
     return min(MAX_AT_ONCE, max(1, for_checks(soft_limit) * 3 // 4))
 

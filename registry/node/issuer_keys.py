@@ -45,11 +45,12 @@ _log = structlog.stdlib.get_logger("registry.node.issuer_keys")
 
 
 class _Stored(msgspec.Struct):
-    """The content of the file of cached public keys, as JSON.
+    """The JSON file in which the issuers' public keys are cached.
 
-    A source is ``[URL, KEYS_URL, KEYS_FILE]``. ``last_sources`` maps each issuer to the
-    source that last had keys for it. ``crc32`` covers the compact JSON of ``[issuers,
-    last_sources]``.
+    ``issuers`` pairs each source of keys with the keys that were fetched from it. A
+    source is written as ``[URL, KEYS_URL, KEYS_FILE]``. ``last_sources`` maps an
+    issuer's name to the last source that provided keys for that issuer. ``crc32`` is a
+    checksum of ``[issuers, last_sources]``, encoded as compact JSON.
     """
 
     version: Literal[1]
@@ -109,10 +110,12 @@ class IssuerKeys:
 
     @property
     def _kept(self) -> tuple[Issuer, ...]:
-        """The issuers whose public keys must be kept.
+        """The issuers whose public keys must stay in the cache.
 
-        Until the replica has caught up, that is every declared issuer, because a log
-        entry that is not applied yet may add a token for any issuer.
+        Normally these are the issuers that the token entries refer to. But until this
+        replica has caught up, a log entry that it has not applied yet may add a token
+        for another issuer. So until then, the result has all declared issuers,
+        including those that no token refers to.
         """
         tokens = self._gate.tokens
         if tokens is None or self._has_caught_up():

@@ -1,13 +1,19 @@
 """Builds and connects the health checks and leases of one replica.
 
-These parts run on every replica: the table of apply times, the lease clock, the
-batching of heartbeats, second opinions about instances, and the probes that learn which
-ports of synced instances are reachable.
+Every replica does the following:
 
-These parts (the *duties*) run only on the leader: the expiry of leases, drains, old
-records, sessions and locks; the health monitor; and the probes of instances whose sync
-is silent. Once after an upgrade, the leader also merges the different spellings of one
-address.
+- It runs the *lease clock*, which stands still while heartbeats cannot be accepted.
+- It records the time on that clock at which it applied each log index.
+- It collects heartbeats into batches.
+- It repeats a failed probe when another replica asks for a second opinion.
+- It learns which ports of synced instances it can reach.
+
+The leader has further tasks, called its *duties*:
+
+- It expires leases, drains, old records, sessions and locks.
+- It runs the health checks.
+- It probes the instances of a sync that has stopped reporting.
+- Once after an upgrade, it merges the different spellings of one address.
 
 This module does not import the package ``cluster``, so the simulation can also use it.
 """
@@ -40,9 +46,11 @@ from registry.replication.separating import Separating
 from registry.state.catalog.event_log import CatalogEvent
 from registry.state.catalog.machine import Listener
 
-# The port probes of newly synced instances get 1/NEW_SHARE of the health checks'
-# concurrency limit. The port probes of instances whose sync is silent get
-# 1/SILENT_SHARE of it.
+# The ports of instances that a sync has registered are probed in two cases. Each case
+# may run a fraction of the probes that health checks may run at the same time. A new
+# instance is probed to learn whether its port is reachable: those probes get
+# 1/NEW_SHARE. An instance is probed again when its sync stops reporting: those probes
+# get 1/SILENT_SHARE.
 NEW_SHARE, SILENT_SHARE = 24, 6
 
 AddDuty = Callable[[str, Callable[[], Awaitable[None]]], None]
@@ -140,7 +148,9 @@ class Duties(Listener):
         add_duty("separating", self._separating.run)
 
     async def _end_leases(self) -> None:
-        # Wait first, so that the lease clock has time to notice the change of leader.
+        # This replica has just become the leader. The lease clock, which measures the
+        # age of leases, is updated every EACH_S. Give it time to notice the change of
+        # leader before expiring any lease.
         await asyncio.sleep(2 * EACH_S)
         try:
             await self._expiry.run()

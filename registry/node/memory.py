@@ -46,9 +46,10 @@ def memory_limit_bytes(setting_mib: int = 0, root: Path = Path("/")) -> int:
 
 
 def planned_bytes(limit_bytes: int, root: Path = Path("/")) -> int:
-    """Return the amount of memory to plan for caches, workers and the log.
+    """Return how much memory to assume when sizing caches, workers and the log.
 
-    A soft limit (``MemoryHigh``) lowers this amount. The soft limit does not shrink the
-    key-value store, though, because it never kills a replica.
+    That is the hard limit ``limit_bytes``, or a soft limit (systemd's ``MemoryHigh``)
+    if one is lower. The key-value store is sized by the hard limit instead, because
+    exceeding a soft limit never kills a replica.
     """
     return min([limit_bytes, *memory_high_bytes(root)])

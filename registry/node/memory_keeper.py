@@ -20,9 +20,10 @@ from registry.support.bounded_map import BoundedMap
 # allocates between two checks has to fit into the memory that the budget leaves free.
 LOOK_EACH_S = 0.2
 TRIM_EACH_S = 10.0
-# While a snapshot is loaded next to the old state, the process may grow to this share
-# of its memory limit. The process may stay that large afterwards, so this value must be
-# below ``quota_guard.RELIEVED_SHARE``.
+# While a replica loads a snapshot, it holds both the old state and the new state in
+# memory. For that, the process may grow to this share of its memory limit. It may stay
+# that large afterwards. So this value must be below ``quota_guard.RELIEVED_SHARE``, the
+# share below which a memory shortage counts as over.
 BOTH_STATES_SHARE = 0.8
 
 log = structlog.get_logger()
@@ -108,10 +109,11 @@ class MemoryKeeper:
         yield from self.budget.enforce(used_bytes)
 
     def make_room(self) -> Iterator[None]:
-        """Free memory in steps, before a snapshot is loaded next to the current state.
+        """Free memory in small steps, to prepare for loading a snapshot.
 
-        Evicting traffic metrics loses little, because loading a snapshot resets most of
-        them anyway.
+        During the load, the current state and the snapshot's state are both in memory.
+        This may evict the traffic metrics. That loses little, because loading a
+        snapshot resets most of them anyway.
         """
         yield from self._free_replaced()
         if self._resident_bytes > self.budget.limit_bytes / 3:

@@ -113,11 +113,14 @@ log = structlog.get_logger()
 
 
 def serve(config: Config, signals: Signals, load: Callable[[], Config]) -> int:
-    """Run one replica in this process until a signal; return the exit code.
+    """Run one replica in this process until a signal stops it. Return the exit code.
 
-    ``load`` reads the settings again, and raises ConfigMistakes. The calling code must
-    end the process afterwards. The event loop is not closed here, since closing it
-    waits for its threads, and a thread may be reading a file on a volume that hangs.
+    ``load`` is called to read the settings again after a SIGHUP. It may raise
+    ConfigMistakes.
+
+    The calling code must end the process when this function returns. The event loop is
+    left open, because closing it would wait for its threads, and a thread may be stuck
+    reading a file on a volume that hangs.
     """
     loop = new_event_loop()
     asyncio.set_event_loop(loop)

@@ -1,12 +1,15 @@
-"""Lowers the quota of the replicated state while the process has no room to grow.
+"""Limits how much data clients may store while the process is short of memory.
 
-Python reuses the memory of freed small objects only for other small objects. So if many
-small values are removed and large values are then stored, the process needs more memory
-than ``quotas.memory_model`` predicts.
+The *quota* is the most memory that the replicated state may take, as estimated by
+``quotas.memory_model``. That estimate can be too low, because Python reuses the memory
+of freed small objects only for other small objects. So if many small values are removed
+and large values are then stored, the process needs more memory than predicted. This
+module then lowers the quota.
 
-Every replica must also store the writes that the others accept. So all replicas lower
-their quotas while any member reports ``SHORT``. For the same reason, a read replica
-uses its feeder's smaller quota if the feeder has less memory.
+A replica must also store the writes that other replicas accept, so lowering only its
+own quota would not protect it. All replicas therefore lower their quotas while any
+member reports the problem code ``SHORT``. For the same reason, a read replica uses its
+feeder's smaller quota if the feeder has less memory.
 """
 
 from collections.abc import Callable
@@ -22,10 +25,10 @@ from registry.replication.context import ReplicaContext
 # when the usage falls below RELIEVED_SHARE. The usage is the size of the process minus
 # the estimated sizes of caches, traffic metrics and connections, which can be dropped.
 SHORT_SHARE, RELIEVED_SHARE = 0.85, 0.83
-# The usage must stay low for this long before the quota is restored. Only an estimate
-# is subtracted for connections, so the usage still fluctuates as they open and close.
-# If the quota were restored at each brief dip, a client that leaks data could keep
-# writing, and `registry doctor` would miss the leak.
+# A lowered quota is restored only after the memory usage has stayed low for this long.
+# The usage can dip briefly as connections open and close, because we only estimate
+# their memory. If each dip restored the quota, a client that stores more and more data
+# could keep writing, and `registry doctor` would not notice that leak.
 RELIEVED_FOR_S = 30.0
 # The quota is never lowered below this share of the usual quota, nor below this size,
 # so that small clients can still write.
@@ -56,7 +59,11 @@ class QuotaGuard:
         self._short_until_s = -inf
 
     def problems(self) -> tuple[str, ...]:
-        """Return the problem code for `degraded`. The other members also get it."""
+        """Return the problem code SHORT while this replica is short of memory.
+
+        The code goes into the replica's list `degraded`, which is also sent to the
+        other members.
+        """
         return (SHORT,) if self._is_short else ()
 
     def would_lower(self, used_bytes: int) -> bool:
@@ -64,7 +71,10 @@ class QuotaGuard:
         return not self._is_short and self._share(used_bytes) > SHORT_SHARE
 
     def fit(self, used_bytes: int) -> None:
-        """Set the quota. ``used_bytes`` excludes caches and traffic metrics."""
+        """Lower or restore the quota, depending on whether memory is short.
+
+        ``used_bytes`` is the size of the process, minus its caches and traffic metrics.
+        """
         context, quotas = self._context, self._context.quotas
         share, now_s = self._share(used_bytes), context.clock.now_s()
         if share > (RELIEVED_SHARE if self._is_short else SHORT_SHARE):

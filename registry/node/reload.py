@@ -29,7 +29,8 @@ READ_AGAIN = (
     "cluster.raft_tls_key_file",
     "cluster.raft_tls_ca_file",
 )
-# The SAP HANA login files are in neither list: they are read for each batch of logs.
+# The files with the SAP HANA login are in neither READ_AGAIN nor READ_ONCE. They need
+# no reload, because they are read anew for each batch of logs.
 READ_ONCE = ("hana.tls_ca_file",)
 # A reload that takes longer than this is logged as stuck. The limit is generous, since
 # reading ten thousand tokens takes seconds.

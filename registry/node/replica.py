@@ -133,8 +133,9 @@ class Replication:
         self._lock = _locked(directory, is_needed=not cluster.read_replica)
         library.install()
         loop = asyncio.get_running_loop()
-        # Resolves when this replica was removed from the cluster and must stop. A read
-        # replica then starts over.
+        # This future completes, with the reason, when the replica has been removed from
+        # the cluster and must stop. If it is a read replica, it then restarts its
+        # process.
         self.removal: asyncio.Future[str] = loop.create_future()
         self.links = _links(cluster)
         self.syncs = SyncTimes(loop.time)

@@ -129,8 +129,8 @@ class Protection:
         self.gate = Gate(read_tokens(self._tokens_file) if tokens_file else None)
         self.certificates: Certificates | None = None
         self._problems: dict[str, str] = {}
-        # If clients would refuse the certificate in use: the problem code and the
-        # reason.
+        # Empty unless clients would refuse the port's current certificate. In that
+        # case, it maps the problem code HTTP_REFUSED to the reason.
         self._refused: dict[str, str] = {}
         self._flaws = NO_FLAWS
         self._watched: list[WatchedFiles] = []

@@ -44,7 +44,11 @@ def known_ids(registration: Registration) -> tuple[str, ...]:
 
 
 def machine_of(registration: Registration) -> tuple[str, ...]:
-    """Derive the field ``machine`` for a registration stored without that field."""
+    """Return the names of the machine that a registration's instance runs on.
+
+    This is for registrations that were stored without the field ``machine``. The value
+    of that field is derived from what the Eureka or Consul client sent.
+    """
     if original := stored.original_of(registration):
         return stored.machine_of(registration.host, original)
     return annotations.machine_of(registration)

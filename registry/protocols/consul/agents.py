@@ -16,10 +16,12 @@ from registry.state.catalog.indexes import host_value
 
 
 def node_of(client: Client, context: Context) -> str:
-    """Return the node name of a client's agent, which its sessions also use.
+    """Return the Consul node name that a client sees as its local agent's name.
 
-    The name is the client's address. The exception is a client that has no agent of its
-    own and runs on the machine of a cluster member: it gets that member's name.
+    The client's sessions use this name too. Normally the name is the client's address.
+    But if the client runs on the machine of a cluster member, it gets that member's
+    name, unless each machine counts as a separate agent (the setting
+    ``consul.agent_per_machine``).
     """
     machine = client.machine
     if client.has_own_agent:

@@ -13,8 +13,10 @@ from registry.support.names.addresses import canonical_host
 
 # The id that the Consul client sent, if it differs from our `service_id`.
 ID = "consul.id"
-# NODE is the node that a `catalog/register` request named, or the client's machine if
-# the client has its own agent. NODE_META is the node's metadata as a JSON object.
+# NODE is the name of the service's node, as sent to `catalog/register`. With the
+# setting `consul.agent_per_machine`, a registration through the `agent/` paths can have
+# it too: it then holds the name of the client's machine. NODE_META is the node's
+# metadata as a JSON object.
 NODE = "consul.node"
 NODE_ADDRESS = "consul.node_address"
 NODE_META = "consul.node_meta"
@@ -99,11 +101,13 @@ def machine_at(origin: str) -> str:
 
 
 def machine_of(described: InstanceDescription) -> tuple[str, ...]:
-    """Return the field ``machine`` for a registration with these annotations.
+    """Return the names of the machines that a Consul service counts as running on.
 
-    A service that was registered with a node name belongs to that node. Any other
-    service belongs to two machines: the machine of the client that registered it, and
-    the service's host, which Consul's API shows as its node.
+    The result is the value for the registration's field ``machine``. If the service was
+    registered with a node name, it runs on that node. Otherwise it counts as running on
+    two machines: its own host, which Consul's API shows as its node, and the machine of
+    the client that registered it. If these two are the same, or the client is unknown,
+    the result is empty, which stands for the host.
     """
     if node := text(described, NODE):
         return (node,)

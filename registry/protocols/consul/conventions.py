@@ -36,9 +36,10 @@ INDEX_HEADER = "X-Consul-Index"
 _DATACENTER = ("dc", "datacenter")
 _PARTS = ("ns", "partition", "peer", "sameness-group")
 _PLACES = frozenset(_DATACENTER + _PARTS)
-# Go's client adds its configured datacenter to every request, and `consul watch`
-# requests this path to test its connection. This path therefore accepts a linked
-# datacenter in its query. As in Consul, the response still describes the local agent.
+# Unlike the other `agent/` paths, this path accepts `?dc=` with the name of a linked
+# datacenter. The reason is that `consul watch` requests this path to test its
+# connection, and Consul's Go client adds its configured datacenter to every request. As
+# in Consul, the response still describes the local agent.
 _OWN_AGENT = "/v1/agent/self"
 NOT_COPIED = (
     "its services can only be read here, under catalog/ and health/. Writes, keys,"
@@ -95,9 +96,10 @@ def no_path(option: str, asked: str, own: str, catalog: Catalog) -> InvalidField
 def in_datacenter(
     route: Route, own: str, catalog: Catalog, *, reads_links: bool = False
 ) -> Route:
-    """Return a route that refuses other datacenters, namespaces and partitions.
+    """Wrap a route to refuse other datacenters, namespaces and partitions.
 
-    With ``reads_links``, the route's handler checks the datacenter itself.
+    Set ``reads_links`` if the route can also serve reads of linked datacenters. The
+    wrapper then lets any datacenter pass, and the route's handler must check it.
     """
     is_own_agent = route.path == _OWN_AGENT
 

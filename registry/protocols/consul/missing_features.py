@@ -32,8 +32,9 @@ from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import plain_error
 
-# The longest that a blocking query without a valid token waits. Such a client must not
-# occupy a watcher's slot, so it waits only long enough to slow down its polling.
+# A blocking query without a valid token waits at most this long. The replica has a
+# limited number of slots for waiting requests, and such a client must not occupy one.
+# Its short wait only serves to slow down its polling.
 STRANGERS_WAIT_S = 5.0
 
 _EMPTY_LISTS = (

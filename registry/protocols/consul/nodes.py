@@ -22,7 +22,8 @@ from registry.support.names import prefix_patterns
 MAINTENANCE = "_node_maintenance"
 # The prefix of the check id that shows a service's maintenance. The service id follows.
 SERVICE_MAINTENANCE = "_service_maintenance:"
-# Part of the id of each maintenance record that `agent/maintenance` creates.
+# When `agent/maintenance` puts a machine into maintenance, the id of the resulting
+# machine record contains this text. That tells it apart from other maintenance records.
 BY_AGENT = "/agent"
 
 

@@ -36,7 +36,11 @@ def as_seen(registration: Registration) -> Registration:
 
 
 def refuse_id(catalog: Catalog, consul_id: str, may_see: Callable[[str], bool]) -> None:
-    """Raise RemoteInstance if an id that is unknown locally names a remote instance."""
+    """Raise RemoteInstance if an id belongs to an instance of another datacenter.
+
+    Call this after the id was not found among our own datacenter's registrations.
+    ``may_see`` says whether the client may see a service.
+    """
     copy = catalog.registration(consul_id) if is_remote(consul_id) else None
     if copy is not None and may_see(copy.name):
         raise _refusal(consul_id, copy)

@@ -45,7 +45,11 @@ class KeyReads:
         )
 
     async def get(self, request: Request) -> Answer:
-        """Handle a read. A query option counts as set whatever its value is."""
+        """Return one key, or the keys under a prefix.
+
+        The options ``keys``, ``recurse``, ``raw`` and ``pretty`` are on whenever they
+        are present. Their values are ignored, so even ``raw=false`` means raw.
+        """
         query = request.query
         if "keys" in query or "recurse" in query:
             if permissions.is_hidden(request, prefix := options.key_of(request)):

@@ -22,9 +22,10 @@ PIECE_PAIRS, PIECE_BYTES = 250, 128 * KIB
 class Form(NamedTuple):
     """How a client wants a list of keys to be formatted."""
 
-    # If this is None, keys are listed with their values. Otherwise only key names are
-    # listed. If the separator is not empty, each name is truncated after the first
-    # separator that follows the prefix.
+    # None means: list the keys with their values. A string means: list only the key
+    # names. If the string is not empty, each name is cut off after the first separator
+    # that follows the requested prefix. For example, with the prefix `a/` and the
+    # separator `/`, the key `a/b/c` is listed as `a/b/`.
     separator: str | None
     is_pretty: bool
 

@@ -43,14 +43,15 @@ def ends_with_node(terms: Terms, context: Context, *, is_own_node: bool) -> bool
 
 
 async def end_sessions(request: Request, writer: Writer, doubt: str = "") -> Headers:
-    """End the sessions of the machine that ``writer`` writes for.
+    """End the sessions of a machine that leaves or is deregistered.
 
-    The writer must already have caught up with the leader. ``doubt`` is a reason why
-    lock holders may still be running on the machine. If it is not empty, no session is
-    ended.
+    The machine is that of ``writer.client``. This replica must already have caught up
+    with the leader. If programs that hold locks may still be running on the machine,
+    pass the reason as ``doubt``. No session is ended then.
 
-    Return a header that explains why any sessions remain. ``GET /why`` must not show
-    that explanation, because clients without permissions for keys can read ``/why``.
+    If some sessions remain, return a response header that explains why. Unlike other
+    warnings, this one must not be recorded for ``GET /why``, because clients without
+    permissions for keys can read that path.
     """
     context, node = writer.context, writer.client.machine
     if not permissions.patterns(request, Permission.READ_KEYS):

@@ -40,9 +40,9 @@ _RULE = Rule(Permission.READ_KEYS, is_optional=True, is_secret=True)
 _RENEWAL = replace(_RULE, is_routine=True)
 _KEY = "/v1/kv/{key:(?s:.*)}"
 _ALL_KEYS = (Kind.TREE, "")
-# How long a request may wait for this replica to catch up with the leader. The wait is
-# needed because an upgrade may have been finalized in a log entry that this replica has
-# not applied yet.
+# If this replica's schema does not support keys, a request first waits up to this long
+# for the replica to catch up with the leader. The upgrade that turns keys on may
+# already be finalized, in a log entry that this replica has not applied yet.
 CATCH_UP_S = 1.0
 
 
@@ -121,13 +121,15 @@ class KeyPaths:
                 deadline_s = context.clock.now_s() + CATCH_UP_S
                 await context.consensus.barrier(deadline_s=deadline_s)
         rules = context.catalog.rules
-        # A replica with an empty disk has schema 0, and cannot know the cluster's
-        # schema.
+        # Use the normal handler if the schema supports keys now. Also use it if this
+        # replica has schema 0: its disk is empty, so it cannot know whether the
+        # cluster's schema supports keys.
         if rules.keys or rules.schema <= NONE_YET:
             return await route.handler(request)
         answer = await self._without_keys(request)
-        # The upgrade may be finalized and a key written while the request waits, so
-        # wake the request when any key changes.
+        # A blocking query now waits, although there are no keys yet. During that wait,
+        # the upgrade may be finalized and a key may be written. So wake the query when
+        # any key changes.
         if isinstance(answer, Held):
             change = partial(context.key_watches.change, _ALL_KEYS)
             return Held(_ALL_KEYS, change, answer.wait_s)

@@ -43,10 +43,11 @@ def patterns(request: Request, permission: Permission) -> tuple[str, ...]:
 
 
 def is_hidden(request: Request, prefix: str) -> bool:
-    """True if the client's permissions cover no key that could have this prefix.
+    """True if the client may not read any key that starts with ``prefix``.
 
-    The client then gets no keys. The response's index must not depend on the keys under
-    the prefix either, because the index would reveal which keys exist.
+    This depends only on the client's permissions, not on which keys exist. Such a
+    client gets no keys. The index in its response must not depend on the keys under the
+    prefix either, because the index would reveal which keys exist.
     """
     readable = patterns(request, Permission.READ_KEYS)
     is_partly_readable = any(pattern.startswith(prefix) for pattern in readable)
@@ -99,9 +100,11 @@ def permit_operation(request: Request, context: Context, operation: Operation) -
 
 
 def why_stranger(request: Request, context: Context) -> str:
-    """Return why a client was classed as ``STRANGER`` and gets no keys.
+    """Explain what is wrong with the token of a client that is denied all keys.
 
-    Return "" if nothing is wrong with its token.
+    The token may be missing, unknown, or without permissions for keys. The gate gives
+    all such clients the same empty grant, ``STRANGER``, so this function looks at the
+    token again. Return "" if nothing is wrong with the token.
     """
     try:
         grant = grant_of(request, context.gate, conventions.authorization(request))

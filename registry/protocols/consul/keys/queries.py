@@ -23,11 +23,12 @@ from registry.protocols.consul.reading import options
 from registry.protocols.frontend import Context
 from registry.state.catalog.records import POSITION_BITS
 
-# Set on a request once it has passed a read barrier. The replica's state only gets
-# newer after that, so the request needs no second barrier.
+# This flag is set on a request once it has waited for this replica to catch up with the
+# leader (a read barrier). The replica's state only gets newer after that, so the
+# request does not have to wait a second time.
 _HAS_PASSED = web.RequestKey("has_passed_barrier", bool)
-# The fast path caches a response above this size only if the request has the option
-# ``stale``.
+# The fast path (`registry.http.fast`) caches responses to answer repeated reads. It
+# caches a response above this size only if the request has the option ``stale``.
 MAX_KEPT_BYTES = 16 * 1024
 
 
@@ -79,9 +80,11 @@ class Queries:
         version: Callable[[], Hashable],
         render: Callable[[], Reply | None],
     ) -> Reply:
-        """Let the fast path cache a reply and serve it again, if possible.
+        """Mark a reply as cacheable if possible, and return it.
 
-        See ``Source``.
+        The fast path (``registry.http.fast``) can then answer the same read again
+        without running the handler. ``Source`` explains ``key``, ``version`` and
+        ``render``.
         """
         if "index" in request.query or "max_stale" in request.query:
             return reply
@@ -97,10 +100,14 @@ class Queries:
     def held(self, request: Request, subject: Subject, position: int) -> Held | None:
         """Return a ``Held`` if a blocking query must wait for a change, or else None.
 
-        The query waits if the client has already seen ``position``. If the client's
-        index is higher than this replica's, the client got that index from another
-        cluster or from a replica that is ahead. Such a client gets an immediate
-        response with this replica's index.
+        ``position`` is the index that the response would have now. The query waits if
+        the client has sent that index or a higher one, because the client then already
+        has the current data.
+
+        There is an exception: the client's index may be beyond the last log entry that
+        this replica has applied. The client then got it from another cluster, or from a
+        replica that is ahead. Such a client does not wait, and gets a response with
+        this replica's index.
         """
         if not request.query:
             return None

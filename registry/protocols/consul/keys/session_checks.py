@@ -25,10 +25,13 @@ from registry.support.wording.visible import visible
 def tie_to(
     check_id: str, catalog: Catalog, clients: Sequence[Client], known: Sequence[str]
 ) -> Tie:
-    """Search the nodes of ``clients`` for a check, and return a tie to the check.
+    """Find a check that a new session names, and return a ``Tie`` to that check.
 
-    ``known`` lists the services whose checks the session may use. Raises
-    SessionRefused.
+    The ``Tie`` makes the session end when the check fails. The check is searched on the
+    machine of each client in ``clients``, in that order. ``known`` lists the services
+    whose checks the session may use.
+
+    Raises SessionRefused if the check is not found, or is already failing.
     """
     scope = Scope(catalog, lambda name: matches(known, name))
     ties = (tie for client in clients for tie in _ties(check_id, scope, client, known))

@@ -24,7 +24,9 @@ AGENT_CHECK = "serfHealth"
 def terms_of(document: Document, owner: str) -> Terms:
     """Parse the settings of a new session. Raises subclasses of BadRequest.
 
-    The field ``ties`` is left empty: the calling code looks up the session's checks.
+    The result has the ids of the checks that the session depends on, but this function
+    does not look those checks up in the catalog. The calling code does that, and puts
+    them into the result's field ``ties``.
     """
     judge_session(document)
     behavior, ttl_text = _text(document, "Behavior"), _text(document, "TTL")

@@ -79,9 +79,10 @@ class SessionPaths:
     def _ties(
         self, request: Request, named: list[str], node: str, client: Client
     ) -> tuple[Tie, ...]:
-        """Look up the checks in ``named``, and return the session's ties to them.
+        """Look up each check id in ``named``, and return a ``Tie`` for each.
 
-        Search the node that the request names first, and then the client's machine.
+        A ``Tie`` makes the session end when its check fails. A check is first searched
+        on ``node``, which the request has named, and then on the client's machine.
         """
         catalog, clients = self._context.catalog, [client]
         if node not in ("", self._context.node_id):

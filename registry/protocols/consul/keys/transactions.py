@@ -120,8 +120,8 @@ def _refusal(request: Request, errors: _Errors, headers: Headers) -> Answer:
 def errors_in(report: Report, operations: list[Operation]) -> _Errors:
     """Return the error message of each failed operation.
 
-    As in Consul, if any operation failed because of a lock delay, only those failures
-    are reported.
+    After a session has ended, its keys cannot be locked for a while (the *lock delay*).
+    If any operations failed for that reason, return only their errors, as Consul does.
     """
     delayed = [each for each in report.failures if each.code is Code.LOCK_DELAYED]
     return [

@@ -28,9 +28,11 @@ Pieces = Callable[[int], Iterator[tuple[bytes, int]]]
 
 
 class _Rendering:
-    """The serialized beginning of a response, which several clients share.
+    """The serialized list of the keys under a prefix, shared by several clients.
 
-    If the list of keys is empty, both ``pieces`` and ``body`` stay empty.
+    A short response is held completely, in ``body``. A longer one is held in
+    ``pieces``, which stop after about MAX_SHARED_BYTES. If there are no keys to list,
+    both fields stay empty.
     """
 
     def __init__(self, pieces_from: Pieces, count: int, ending: bytes) -> None:

@@ -1,10 +1,12 @@
 """`GET /v1/agent/…` for services and checks: all the cluster's registrations, by id.
 
 In Consul, an id is unique only on its machine, so two registrations may have the same
-id. In that case, a client should see its own registration. Our first choice is a
-service that the client's token may register, and our second choice is a service on the
-client's machine. A client that has its own agent sees only the registrations of its
-machine.
+id. But a response has only one entry per id, and that should be the client's own
+registration. So we prefer a service that the client's token may register. If that does
+not decide, we prefer a service on the client's machine.
+
+With the setting ``consul.agent_per_machine``, a client sees only the registrations of
+its own machine.
 """
 
 import asyncio
@@ -103,10 +105,10 @@ class AgentPaths:
         )
 
     def _node_checks(self, request: web.Request, client: Client) -> list[Document]:
-        """Return the checks of the client's machine, sorted from best to worst.
+        """Return the checks of the client's machine: passing first, critical last.
 
-        If two checks have the same id, the later and worse check replaces the earlier
-        one in the response.
+        The order matters if two checks have the same id. The response shows only the
+        later of the two, which is then the one with the worse status.
         """
         readable, services = options.readable(request), Permissions(request).services()
         found: list[Document] = []
@@ -274,8 +276,9 @@ class AgentPaths:
             ids = (
                 service_id
                 for name in ((only,) if only else catalog.names())
-                # If the client may not see a service, yield a placeholder id. The paced
-                # loop below can then still pause if there are very many such services.
+                # For a service that the client may not see, yield an empty id instead
+                # of nothing. The loop below skips that id, but can pause only between
+                # ids. So it can still pause if there are very many such services.
                 for service_id in (
                     self._ids(name)
                     if may(request, Permission.DISCOVER, name)
@@ -309,9 +312,10 @@ class AgentPaths:
 
 
 def _add_definitions(checks: list[Document], owner: Registration) -> None:
-    """Fill in ``Definition`` for each of the owner's named checks.
+    """Add the field ``Definition`` to the JSON documents of a registration's checks.
 
-    These checks are at the start of ``checks``, in the same order.
+    The list ``checks`` must begin with one document for each check in ``owner.checks``,
+    in the same order. Any further documents are left unchanged.
     """
     for document, check in zip(checks, owner.checks, strict=False):
         document["Definition"] = definition_of(check, owner)

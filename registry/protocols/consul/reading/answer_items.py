@@ -23,8 +23,9 @@ from registry.state.catalog.records import POSITION_BITS, is_forced_open
 # The estimated memory overhead of an item or a per-instance entry, excluding its text.
 OVERHEAD_BYTES = 400
 
-# An item's sort key, its rank, and a digest. The digest covers the fields whose change
-# wakes a watcher.
+# Identifies one version of an item: its sort key, its rank (see `AnswerShape.rank`),
+# and a hash of its content. The hash includes only those fields whose change must wake
+# a blocking query.
 Identity = tuple[Place, int, bytes]
 
 
@@ -59,8 +60,9 @@ class AnswerItems:
         # has ejected, and `_callable` holds the others.
         self._callable: set[InstanceKey] = set()
         self._ejected: dict[InstanceKey, ServiceEntry] = {}
-        # The registration of each instance in the response. Used only if the listing
-        # has ``follows_instances``.
+        # Maps each instance in the response to its registration, so that ``put_all``
+        # can notice a changed instance even if the body stays the same. This is filled
+        # only if ``query.listing.follows_instances`` is true.
         self._followed: dict[InstanceKey, Registration] = {}
         self._item_bytes = 0
         # Maps each changed place (sort key) to the digest of the item that was there
@@ -94,9 +96,11 @@ class AnswerItems:
     def put_all(
         self, changes: Iterable[tuple[InstanceKey, ServiceEntry | None]]
     ) -> Generator[None, None, bool]:
-        """Apply the changes of one log entry. Return True if watchers must wake.
+        """Apply one log entry's changes. Return True if blocking queries must wake.
 
-        An item that only moves from one instance to another does not count as a change.
+        The items are compared before and after all the changes. So if one instance
+        stops contributing an item, and another instance starts contributing the same
+        item, that item does not count as changed.
         """
         before: dict[Place, bytes | None] = {}
         self._before = before
@@ -186,9 +190,10 @@ class AnswerItems:
             self.edits += 1
 
     def _note(self, place: Place) -> None:
-        """Remember the digest of the item that is shown at a place (sort key).
+        """Remember the hash of the item that the response shows for a sort key.
 
-        Call this before the items at that place change.
+        Call this before changing the items with that sort key. ``put_all`` later
+        compares the hash, to find out whether the response has changed.
         """
         if self._before is not None and place not in self._before:
             self._before[place] = self._shown_at(place)
@@ -208,7 +213,11 @@ def _differ(one: Registration | None, other: Registration | None) -> bool:
 
 
 def _digest(document: Document) -> bytes:
-    """Erase the outputs of passing checks in ``document``, and return its digest."""
+    """Return a hash of ``document`` that ignores the outputs of passing checks.
+
+    A change of such an output must not wake blocking queries. Note that this function
+    modifies ``document``: it erases those outputs.
+    """
     for check in document.get("Checks", (document,)):
         if check.get("Status") == PASSING:
             check["Output"] = ""

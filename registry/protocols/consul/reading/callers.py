@@ -1,13 +1,14 @@
 """Records which services Consul's clients look up, and so are likely to call.
 
-Traefik, Fabio and some templates list all services, and then read each of them. We
-record such a client as fetching everything. If we recorded each name, the client would
-seem to ask for a missing service whenever a short-lived job starts or ends.
+Traefik, Fabio and some templates list all services, and then read each of them. For
+such a client, we record "fetches everything" instead of each name. Otherwise the client
+would seem to ask for a missing service whenever a short-lived job starts or ends.
 
-Every Spring application also watches the list of all services, although it calls only a
-few. Recording a client as fetching everything therefore applies only to clients with
-Go's user agent. A client that identifies itself with the caller header is recorded only
-for the services that it reads.
+But listing all services is not enough to recognize such a client. Every Spring
+application also watches that list, although it calls only a few services. So we record
+"fetches everything" only if the client's User-Agent is that of a Go program
+(``_GO_AGENTS``). If a client sends its name in CALLER_HEADER, we record only the
+services that it reads, whatever its User-Agent is.
 """
 
 from collections.abc import Iterable

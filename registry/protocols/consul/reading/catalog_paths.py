@@ -139,7 +139,9 @@ class CatalogPaths:
     async def _read(self, listing: AnswerShape, request: Request) -> Answer:
         query, blocking = self._query(listing, request), options.blocking(request)
         if query.is_remote and self._context.view().caught_up:
-            self._require_link(request)  # Refuse now, even if there is no leader.
+            # Refuse an unknown datacenter right away. The waits below may need a
+            # leader, and the client should get this error even if there is none.
+            self._require_link(request)
         max_stale_s = options.duration_s(request, "max_stale") or inf
         is_consistent = await self._reach(request, max_stale_s)
         if reads_back := _may_read_back(request, listing) and not query.is_remote:
@@ -179,10 +181,11 @@ class CatalogPaths:
         return reply
 
     def _remote_version(self, live: LiveQuery) -> object:
-        """Return the response's version, or None if the datacenter's link is gone.
+        """Like ``live.version``, for a query about another datacenter.
 
-        None makes the fast path drop its cached response, even if that is an empty
-        list.
+        Return None if the link to that datacenter has been removed. The fast path
+        (``registry.http.fast``) then drops its cached response. It does so even if the
+        response is an empty list, which the removal would not change.
         """
         has_link = self._catalog.failovers.has_link(live.query.datacenter)
         return live.version() if has_link else None
@@ -197,21 +200,22 @@ class CatalogPaths:
         return answer.body.reply_now(self._headers(answer, "stale"), is_gzip=is_gzip)
 
     def _is_miss(self, live: LiveQuery, answer: QueryResult) -> bool:
-        """True if ``filter`` leaves the response empty for a service with failover.
+        """True if a read with ``filter`` finds nothing in a service with failover.
 
-        In that case, the filter matches none of the other datacenter's instances. Such
-        a response is not cached, so that the handler can record every read that gets
-        it.
+        With failover, the response can include instances of another datacenter, so the
+        filter has matched none of those either. The fast path must not cache such a
+        response, because the handler has to see and record every read that gets it.
         """
         if live.query.filter is None or sum(map(len, answer.body.pieces)) > len("[]\n"):
             return False
         return live.query.service in self._catalog.failovers.entries
 
     def _of_node(self, query: Query, request: Request) -> Query:
-        """Restrict a query to the node in the path.
+        """Return the query, restricted to the node that the request's path names.
 
-        The client may have taken the node's name from ``agent/self``, so the node can
-        be a replica or the client's own agent.
+        That node may not be in the catalog, because the client may have taken its name
+        from ``agent/self``. That path returns the name of a replica, or of the client's
+        own machine. The query can find these two kinds of node as well.
         """
         node = request.match_info["node"].lower()
         if query.is_remote:
@@ -231,17 +235,19 @@ class CatalogPaths:
             name, host = agents[0]
             replica = None if name == own else (name, host_value(host))
             return structs.replace(query, node=name.lower(), replica=replica)
-        # Finding a node by ID needs a scan. Skip the scan if a node has this text as
-        # its name.
+        # The path may hold a node's UUID instead of its name. Finding a node by UUID
+        # needs a scan, so treat `node` as a UUID only if no known node has that name.
         is_id = _NODE_ID.fullmatch(node) and not nodes.is_known(self._catalog, node)
         return structs.replace(query, is_by_id=bool(is_id))
 
     def _with_own_node(
         self, request: Request, live: LiveQuery, answer: QueryResult
     ) -> QueryResult:
-        """Add the client's own agent to a finished list of nodes.
+        """Add the client's machine to a serialized list of nodes, if it is missing.
 
-        The agent is not part of the query, so that all clients can share one query.
+        This applies if each machine counts as a separate agent (the setting
+        ``consul.agent_per_machine``). The machine is added afterwards, instead of being
+        part of the query, so that all clients can share one cached query.
         """
         client = client_of(request, self._context.config)
         own = client.machine if client.has_own_agent else ""
@@ -264,10 +270,11 @@ class CatalogPaths:
         is_health = listing is queries.HEALTH_SERVICE
         has_tags = is_health or listing is queries.CATALOG_SERVICE
         there = conventions.other_datacenter(request, self._datacenter)[1].lower()
-        # Check definitions appear only in two short lists: the checks of one node, and
-        # those of one service. Whether a client sees the definitions depends on its
-        # permission to register. All other lists ignore that permission, so gateways
-        # with different tokens can share those lists.
+        # A client sees a check's `Definition` only if it may register the service. If a
+        # response can show definitions, that permission must therefore be part of the
+        # query. So only two short lists show them: the checks of one node, and the
+        # checks of one service. The queries for all other lists leave the permission
+        # out, so that gateways with different tokens can share one cached query.
         is_of_node = listing is queries.ALL_CHECKS and "node" in path
         has_definitions = is_of_node or listing is queries.CHECKS
         query = Query(

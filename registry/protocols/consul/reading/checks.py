@@ -126,7 +126,10 @@ def worst(statuses: Iterable[str]) -> str:
 
 
 def _is_explained(entry: ServiceEntry, checks: list[ShownCheck]) -> bool:
-    """True if the instance's checks, or its machine's, say why it is not listed."""
+    """True if a check already shows the reason why the instance is not listed.
+
+    That can be one of the instance's ``checks``, or a check of its machine.
+    """
     instance = entry.instance
     if instance.is_ejected and entry.maintenance is None:
         return False

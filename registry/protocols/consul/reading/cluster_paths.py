@@ -70,7 +70,12 @@ class ClusterPaths:
         return json_response(request, members)
 
     async def _self(self, request: web.Request) -> web.Response:
-        """Describe this replica, under the name and address of the client's agent."""
+        """Handle ``agent/self``, by which a client asks about its local Consul agent.
+
+        The response describes this replica, but with the node name that
+        ``agents.node_of`` chooses for the client. If that is not the replica's own
+        name, the address is replaced too, by that of the client's machine.
+        """
         view, client = self._view(), client_of(request, self._context.config)
         replicas = (*view.members, *view.readers)
         own = (self._member(m) for m in replicas if m.node_id == view.node_id)

@@ -34,7 +34,10 @@ _NO_STAMP = _STAMP % (0, 0)
 
 
 def stamped(text: bytes, created: int, modified: int) -> bytes:
-    """Replace the zero indexes in a serialized document with the real indexes."""
+    """Write the real ``CreateIndex`` and ``ModifyIndex`` into serialized JSON.
+
+    This module builds its documents with both fields set to 0.
+    """
     return text.replace(_NO_STAMP, _STAMP % (created, modified))
 
 

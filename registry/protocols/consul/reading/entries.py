@@ -24,7 +24,8 @@ class ServiceEntry(msgspec.Struct, frozen=True, gc=False):
     is_listed: bool
     # The index of the service's last change.
     index: int
-    # The entries of the machine records that apply to the instance.
+    # The records of the instance's machine, each as an entry. A record is included only
+    # if it covers the instance's service (see `catalog.instances.machines`).
     machines: tuple[ServiceEntry, ...] = ()
 
     @property
@@ -63,10 +64,11 @@ def entry_at(catalog: Catalog, key: InstanceKey) -> ServiceEntry | None:
 
 
 def entry_of(catalog: Catalog, registration: Registration) -> ServiceEntry:
-    """Return the entry for a live registration.
+    """Return the entry that shows one particular live registration.
 
-    Several registrations can share one instance, which normally shows only the newest.
-    The entry is built as if this registration were the newest.
+    Several registrations can share one instance. The instance's normal entry
+    (``entry_at``) shows only the newest of them. This function shows the given
+    registration instead, even if it is an older one.
     """
     key, service_id = instance_key(registration), registration.service_id
     instance, slot = catalog.instance_at(key), catalog.instances.slot_of(registration)
@@ -101,9 +103,10 @@ def machine_entry(catalog: Catalog, record: Instance) -> ServiceEntry:
 
 
 def agent_entry(name: str, address: str) -> ServiceEntry:
-    """Return an entry that represents an agent's node.
+    """Return a made-up entry for a node that must be listed without a stored record.
 
-    It holds a synthetic machine record that applies to no service.
+    Such a node is a replica, or the machine of the client that asks. The entry holds a
+    machine record that is not in the catalog, and that affects no service.
     """
     record = Registration(
         NO_SERVICE,
@@ -121,7 +124,10 @@ def agent_entry(name: str, address: str) -> ServiceEntry:
 
 
 def keys_on(catalog: Catalog, node: str) -> Iterator[InstanceKey]:
-    """Yield the catalog key of each instance or machine record that may be on a node.
+    """Yield the catalog keys of a node's instances and machine records.
+
+    The result may also have keys of other nodes, such as an instance whose host is
+    ``node`` but which was registered with another node name.
 
     The calling code may await while iterating, but may then miss keys that change
     meanwhile.

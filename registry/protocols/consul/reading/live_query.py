@@ -1,25 +1,32 @@
 """One query whose response is kept up to date as the catalog changes.
 
-The query also keeps the response's index, and wakes its watchers (blocked requests).
-The index is a Raft index, so it means the same on every replica.
+A client sends the index of the response that it already has. If the response has not
+changed since, the request blocks until it does. Such a request is called a *watcher*.
+The query keeps the response's index, and wakes its watchers. The index is a Raft index,
+so it means the same on every replica. These rules hold:
 
-1. A response with index i guarantees that the response was the same at every index from
-   i until now.
-2. A query receives each change with the instance's state at that moment, and compares
-   its response before and after the change. It therefore knows the last index at which
-   the response changed, even if a later change undid that change.
+1. If a response has index i, the response has been the same from index i until now.
+2. A query is told of each change of an instance, together with the instance's state at
+   that moment. It compares its response before and after the change. So it knows the
+   index at which the response last changed, even if a later change undid an earlier
+   one.
 3. A newly loaded query does not know when its response last changed. It knows only an
-   upper bound, its ``ceiling``: the index of the last change of any service that it
-   covers. A new query uses the ceiling as its index. If that is too high, a client gets
-   one needless response, but it never misses a change. From schema 9 on, two more rules
-   raise the ceiling. First, the ceiling includes the last removal of any service,
-   because that service's name may have been the queried name in another letter case.
-   Second, a query that shows nodes uses the catalog's index, because nodes have no
-   index of their own. Before schema 9, these two rules are off, because replicas of
-   release 0.2.0 must compute the same ceilings.
-4. The ceiling at a given Raft index is the same on every replica, and no response has
-   an index above the ceiling. A client that sends a higher index must have got that
-   index from another cluster.
+   upper bound, called its ``ceiling``: the index of the last change of any service that
+   it covers. The query starts with the ceiling as its index. If that is too high, a
+   client gets one needless response, but it never misses a change.
+4. At a given Raft index, every replica computes the same ceiling, and no response has
+   an index above it. So if a client sends a higher index, it must have got that index
+   from another cluster.
+
+From schema 9 on, the ceiling of rule 3 is raised in two ways:
+
+- It includes the last removal of any service. The removed service may have had the
+  queried name in another letter case.
+- For a query that shows nodes, it is the index of the whole catalog, because nodes have
+  no index of their own.
+
+Before schema 9, neither applies, because replicas of release 0.2.0 must compute the
+same ceilings.
 
 A client that sends index j may block if ``index <= j <= ceiling``. By rule 1, the
 response that the client has and our current response both equal the response at j.
@@ -57,13 +64,15 @@ FIRST_INDEX = 1
 MAX_PENDING = 50_000
 # A response body is built in chunks, each with this many items.
 PIECE = 250
-# When the output text of a passing check changes, no watcher is woken, so a query looks
-# for new outputs only when it is read. A query with more than FEW_INSTANCES instances
-# looks for them at most once every OUTPUTS_EACH_S seconds.
+# A response includes the output text of each check. If a passing check's output
+# changes, blocking queries are not woken. Instead, a query refreshes the outputs when a
+# client reads it. If the query has more than FEW_INSTANCES instances, it does so at
+# most once every OUTPUTS_EACH_S seconds.
 FEW_INSTANCES = 100
 OUTPUTS_EACH_S = 60.0
-# The most requests to wake per iteration of the event loop. Woken requests run in the
-# next iteration, where the pacer cannot measure or limit the time that they take.
+# At most this many waiting requests are woken in one iteration of the event loop. They
+# all run in the next iteration. The pacer, which normally keeps an iteration short,
+# cannot measure or limit the time that they take there.
 MAX_WOKEN = 200
 _NO_BODY = SharedBody(())
 
@@ -98,10 +107,12 @@ class LiveQuery:
         last_change: Callable[[], int],
         follow: Callable[[InstanceKey], object],
     ) -> None:
-        """``names`` lists the services that the query covers, or is None for all.
+        """Create a query, which is loaded later by ``step``.
 
-        ``last_change`` returns the index of the last change of any service. A query for
-        one node calls ``follow`` for each instance that it loads.
+        ``names`` lists the services that the query covers, or is None for all services.
+        ``last_change()`` returns the index of the last change of any service.
+        ``follow`` is used only by a query about one node. That query calls it for each
+        instance that it loads, so that the cache can remember the instance's node.
         """
         self._follow = follow
         self._last_change = last_change
@@ -131,7 +142,8 @@ class LiveQuery:
         # Set by ``version`` and cleared by the cache, to detect unused queries.
         self.was_read = False
         self.is_loaded = False
-        # True once the cache has dropped this query, which then gets no more changes.
+        # True once the ``QueryCache`` has removed this query. From then on, the query
+        # is no longer told about changes in the catalog.
         self.is_dropped = False
         # The requests that wait for the response. Each gets a response that includes
         # all changes made before the request arrived.

@@ -107,11 +107,12 @@ def readable(request: Request) -> tuple[str, ...] | None:
 
 
 def registrable(request: Request) -> tuple[str, ...]:
-    """Return the names and prefixes that the client may register.
+    """Return the service names and prefixes that the client may register.
 
-    If the path names a service, return only the patterns that match it in any letter
-    case. The result is part of the cache key. Because the other patterns are left out,
-    one cached response can serve all clients that may not register this service.
+    If the path names a service, return only those that match this service, ignoring
+    letter case. The reason is that the result becomes part of the response's cache key.
+    All clients that may not register the service then get the same empty result, and so
+    can share one cached response.
     """
     patterns = Permissions(request).services()
     if name := request.match_info.get("service_name", "").lower():

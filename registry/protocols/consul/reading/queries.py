@@ -27,11 +27,13 @@ from registry.state.catalog.instances.name_claims import barred_by
 from registry.support.names.prefix_patterns import matches
 from registry.support.names.remote_names import remote_name
 
-# An item's sort key in the response, called its place. If several items have the same
-# place, only one of them is shown.
+# A response is a sorted list of items, such as services or checks. A `Place` is the key
+# by which an item is sorted. If several items have the same key, the response shows
+# only one of them.
 Place = tuple[str, ...]
-# An item's place and its JSON document. If the document is None, the item's text is
-# built from the strings in its place.
+# One item of a response: its sort key and its JSON document. The document is None if
+# the sort key already holds all that the response shows, such as a service's name and a
+# tag.
 Item = tuple[Place, Document | None]
 Texts = Iterable[tuple[Place, bytes]]
 
@@ -82,20 +84,21 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
     registrable: tuple[str, ...] = ()
     # The names and addresses of nodes that are listed even without a record or service.
     agents: tuple[tuple[str, str], ...] = ()
-    # If ``node`` is a replica, this holds its name and host. Instances on that host
-    # then also match the query.
+    # If the queried node is one of the registry's replicas, this is the replica's name
+    # and host. The query then also selects the instances that run on that host.
     replica: tuple[str, str] | None = None
-    # True if ``node`` may be the ID of a node.
+    # True if the text in ``node`` may be a node's UUID instead of its name. The query
+    # then compares it with both.
     is_by_id: bool = False
     # True if ``datacenter`` is a linked datacenter instead of our own.
     is_remote: bool = False
 
     @property
     def stored_name(self) -> str:
-        """The name under which the catalog stores ``service``.
+        """The name under which the catalog stores the queried service.
 
-        If the query covers all services, this is empty, or ``@west`` for a linked
-        datacenter named west.
+        For a service of a linked datacenter, say west, that is ``NAME@west``. A query
+        for all services has an empty NAME, so the result is then "" or ``@west``.
         """
         if self.is_remote:
             return remote_name(self.service, self.datacenter)
@@ -103,10 +106,11 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     @property
     def only_node(self) -> str:
-        """The node to which the query is limited, or "" if there is none.
+        """The name of the queried node, if its instances can be found by that name.
 
-        Also "" if the name alone does not identify the node: for a replica, a possible
-        node ID, or another datacenter.
+        This is "" if the query is not about one node. It is also "" if the name is not
+        enough to find the instances. That is so if the node is a replica, if ``node``
+        may be a UUID, or if the node is in another datacenter.
         """
         return "" if self.replica or self.is_by_id or self.is_remote else self.node
 
@@ -134,12 +138,13 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
         return checks
 
     def selects(self, entry: ServiceEntry) -> bool:
-        """True if the query selects an entry. ``filter`` is not applied here.
+        """True if an entry matches the query's options, and the client may see it.
 
-        The client's permissions and all other options are applied. A machine record is
-        shown on its own only to clients that may discover all the services that the
-        record applies to. Other clients see the machine only as the node of an instance
-        that they may discover.
+        The option ``filter`` is an exception: it is not applied here.
+
+        A machine record applies to certain services. The record itself is selected only
+        if the client may discover all those services. Other clients see the machine
+        only indirectly, as the node of an instance that they may discover.
         """
         registration = entry.instance.registration
         if self.node and not self._is_on_node(entry):
@@ -173,10 +178,12 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
 
     @cached_property
     def has_last_resort(self) -> bool:
-        """True if ejected instances are listed when no other matching instance is left.
+        """True if this query falls back to ejected instances when nothing else matches.
 
-        This applies to health queries that select only some of a service's instances.
-        See ``ServiceView.listed_of``.
+        Circuit breakers must not leave a client without any instance. A
+        ``health/service`` query may select only some of a service's instances, for
+        example by tag, and all of those may be ejected. Such a query then lists them
+        anyway. ``ServiceView.listed_of`` follows the same rule.
         """
         is_part = self.tags or self.node_meta or self._filters_instances
         return self.listing is HEALTH_SERVICE and bool(is_part)
@@ -200,7 +207,9 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True, dict=True):
             for place, document in items:
                 if document and document.get("Node", name).lower() != self.node:
                     document["Node"] = name
-                    if not place:  # An empty place marks the node's own document.
+                    # The item with an empty sort key describes the node itself, so it
+                    # also gets the replica's node ID.
+                    if not place:
                         document["ID"] = documents.node_id(name)
         return items
 
@@ -235,12 +244,12 @@ def _checks(query: Query, entry: ServiceEntry) -> list[Item]:
 
 
 def _service_checks(query: Query, entry: ServiceEntry) -> list[Item]:
-    """Return a service's checks. For Terraform, omit the implicit `service:ID`.
+    """Return the checks of one instance, for the list of a service's checks.
 
-    Terraform compares this list with the checks that it has sent to the catalog. The
-    list therefore leaves out the check `service:ID` while that check passes, if
-    Terraform has marked the service as its own. Fabio needs that check, but gets it
-    from `health/state`.
+    An instance without checks is normally shown with a made-up check, `service:ID`. But
+    Terraform compares this list with the checks that it has registered. So if Terraform
+    has marked the service as its own, the made-up check is left out as long as it
+    passes. Fabio needs that check, but reads it from `health/state`.
     """
     own = entry.instance.registration
     is_terraforms = own.metadata.get("external-source") == "terraform"
@@ -284,10 +293,11 @@ def _names(query: Query, entry: ServiceEntry) -> list[Item]:
 
 
 def _node_rank(entry: ServiceEntry) -> int:
-    """Rank the entries that describe the same node. The lowest rank is shown.
+    """Return an entry's priority as the source of its node's data. Lower is better.
 
-    A node that was registered with permissions for all services ranks first, so that a
-    token with fewer permissions cannot override the node's data.
+    Several entries can describe the same node, and the response shows only one of them.
+    The best is a node that was registered by a token with permissions for all services.
+    That way, a token with fewer permissions cannot override the node's data.
     """
     source = entry.node
     if not source.is_machine:

@@ -34,9 +34,9 @@ MAX_SPELLINGS = 100
 MAX_NOTED = 2_000
 
 ANSWER_WITHIN_S = 30.0
-# A query is dropped after it has been unused for this long. This exceeds the longest
-# blocking query, because a client may spend that time at another replica and then come
-# back.
+# A query is removed from the cache after it has been unused for this long. This is
+# longer than a blocking query can wait. So the query is still cached if its client
+# sends one blocking query to another replica, and then comes back.
 UNUSED_S = 660.0
 SWEEP_EACH_S = 30.0
 # A query whose response is at most this large is served even if the cache's memory
@@ -45,7 +45,9 @@ SMALL_BYTES = 16 * 1024
 # The approximate memory of a query, excluding its response.
 QUERY_BYTES = 4_500
 
-# What a query is about, in lower case: (service or link, node). Either part may be
+# The key by which queries are grouped, so that a change finds the queries that it may
+# affect. The first part is the name of a service, or of the link to another datacenter.
+# The second part is the name of a node. Both are in lower case, and either may be
 # empty.
 _Scope = tuple[str, str]
 _ALL: _Scope = ("", "")
@@ -77,11 +79,13 @@ class CoveredServices:
         self._spellings: Spellings | None = None
 
     def of(self, query: Query) -> tuple[str, ...] | None:
-        """Return the services that a query covers, or None for all.
+        """Return the names of the services that a query reads, or None if it reads all.
 
-        These are the services that have the queried name in any letter case, and that
-        the client may see. Before schema 9, if a service has exactly that name, only
-        that service is covered, as on replicas of release 0.2.0.
+        As in Consul, letter case is ignored, so a query for ``shop`` also reads
+        ``Shop``, provided that the client may see that service.
+
+        Before schema 9, we behave like replicas of release 0.2.0: if a service has
+        exactly the queried name, the query reads only that service.
         """
         name = query.stored_name
         if not query.service:
@@ -98,20 +102,28 @@ class CoveredServices:
             self._spellings = Spellings(self._catalog)
             self.changed(self._catalog.names())
         others = [one for one in self._spellings.of(name.lower()) if one != name]
-        # Services that are blocked from this name (another service had it first) are
-        # sorted last. They stay in the list, because the response must change when a
-        # service becomes blocked or unblocked.
+        # If two names differ only in letter case, the service that registered second
+        # can be blocked: lookups omit its instances. Sort the blocked services last.
+        # Keep them in the list, though, because the response must change when a service
+        # becomes blocked or unblocked.
         others.sort(key=self._catalog.senior_of)
         return (name, *filter(query.may_see, others))[:MAX_SPELLINGS]
 
     def changed(self, names: Iterable[str]) -> None:
-        """Update the index of spellings for services that may have come or gone."""
+        """Note that the services in ``names`` may have been added or removed.
+
+        This updates the index that finds services regardless of letter case.
+        """
         if self._spellings is not None:
             for name in names:
                 self._spellings.follow(name)
 
     def forget(self) -> None:
-        """Discard the index of spellings, as any service may have come or gone."""
+        """Discard the index that finds services regardless of letter case.
+
+        Call this if any service may have been added or removed. The index is rebuilt
+        when it is next needed.
+        """
         self._spellings = None
 
 
@@ -234,8 +246,9 @@ class QueryCache(Listener):
         by_scope: dict[_Scope, list[Change]] = {}
         for key in keys:
             heard = self._scopes_of(key)
-            # Skip a change that did not advance the service's index. That happens when
-            # a drain changes for an instance that is not registered.
+            # Pass a change on only if this log entry has advanced the service's index,
+            # or if the change is about a machine. The index stays the same if a drain
+            # is changed for an instance that is not registered.
             if heard and (is_machine(key) or catalog.service_index(key[0]) == index):
                 change = (key, entry_at(catalog, key))
                 for scope in heard:
@@ -246,7 +259,9 @@ class QueryCache(Listener):
 
     def _reload_for(self, keys: list[InstanceKey]) -> None:
         """Reload the queries that may be affected by changes of these instances."""
-        if self._nodes:  # To find the affected node queries, look at every instance.
+        # If there are queries about nodes, look at every changed instance, since each
+        # may be on a different node. Otherwise one instance per service is enough.
+        if self._nodes:
             scopes = {scope for key in keys for scope in self._scopes_of(key)}
         else:
             one_of_each = {key[0]: key for key in keys}.values()
@@ -325,9 +340,9 @@ class QueryCache(Listener):
     async def sweep(self) -> None:
         """Drop the queries that were not used for ``UNUSED_S``."""
         before_s = self._clock.now_s() - UNUSED_S
-        # A read on the fast path only calls the query's `version`, which sets
-        # `was_read`. Mark the queries that have this flag set as recently used, so that
-        # they are not dropped.
+        # A read that the fast path answers from its own cache does not pass through
+        # `using`. It only calls the query's `version`, which sets `was_read`. So mark
+        # those queries as recently used now, or they would be dropped below.
         read = [live for live in self._queries.values() if live.was_read]
         async for live in self._lane.paced(read):
             if not live.is_dropped:

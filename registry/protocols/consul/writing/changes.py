@@ -33,9 +33,10 @@ from registry.support.names.addresses import canonical_host
 from registry.support.names.leader_tag import is_leader_tag, without_leader_tag
 from registry.wire.fields import invalid
 
-# How many previous owners of an id are remembered, by client address. When a service
-# moves from machine to machine, this number is enough to cover the old machines on
-# which the service is still running.
+# When a client takes over an id, the registration remembers the addresses of the
+# clients that had the id before, up to this many. If a service moves from machine to
+# machine, it may still be running on some of its old machines. This number is large
+# enough to remember those.
 MAX_FORMER_ORIGINS = 8
 # For a node without an IP address, `registry import` makes up a client address that has
 # this prefix (RFC 6666).
@@ -56,8 +57,8 @@ class Former(msgspec.Struct, frozen=True):
 
     registration: Registration
     slot: Slot
-    # True if the service holds leader elections. Reads then hide a `leader` tag that
-    # the client registered itself.
+    # True if the service's instances elect a leader. Reads then show the tag `leader`
+    # according to that election, and hide it if the client merely registered it.
     has_election: bool = False
 
 
@@ -73,8 +74,9 @@ def registered(
 ) -> RegistrationRequest:
     """Return the request that registers a service. Raises InvalidField.
 
-    ``last_holder`` is the last registration that had the id. Unlike ``former``, it may
-    have ended or belong to another service.
+    ``former`` is the live registration of the same service that the request replaces,
+    if there is one. ``last_holder`` is the most recent registration with this id, even
+    if it has ended or belongs to another service.
     """
     request, service_id = service.request, chosen.service_id
     pairs = dict(request.annotations + annotations_for(chosen.wanted, service_id))
@@ -142,13 +144,17 @@ def merged(
 def with_statuses(
     former: Iterable[NamedCheck], new: Iterable[NamedCheck]
 ) -> tuple[NamedCheck, ...]:
-    """Like ``merged``, for the status-only checks of ``catalog/register``.
+    """Merge the checks sent to ``catalog/register`` into the existing checks.
 
-    Such a check never replaces a check that has a TTL or a probe. If only the status is
-    new, the check stays as it is, and the calling code stores the new status
-    afterwards. A check that is sent without a ``Definition`` keeps its stored
-    definition, because most reads leave the definition out, and clients write back what
-    they have read.
+    The sent checks have only a status, and neither a TTL nor a probe. If an existing
+    check has the same id as a sent check, these rules apply:
+
+    - If the existing check has a TTL or a probe, it is not replaced.
+    - If only the status differs, the check stays as it is. The calling code stores the
+      new status afterwards.
+    - If the sent check has no ``Definition``, it keeps the stored one. The reason is
+      that most reads leave the definition out, and clients write back what they have
+      read.
     """
     by_id = {check.id: check for check in former}
     for check in new:
@@ -169,9 +175,11 @@ def is_same(request: RegistrationRequest, before: Registration) -> bool:
 
 
 def _as_stored(request: RegistrationRequest, rules: SchemaRules) -> RegistrationRequest:
-    """Set or clear the fields added in schema 9, depending on the active schema.
+    """Adjust a request so that it matches what the catalog will store.
 
-    The request then matches what the catalog will store.
+    Schema 9 added several fields to a registration, such as ``is_separate`` and
+    ``machine``. If the cluster still uses an older schema, those fields are cleared.
+    Otherwise ``is_separate`` and ``machine`` are filled in.
     """
     if not rules.separate_instances:
         pairs = [p for p in request.annotations if p[0] != annotations.FOLLOWS_NODE]
@@ -225,10 +233,12 @@ def _not_renamed(kept: list[NamedCheck], service: SentService) -> list[NamedChec
 def _written_back(
     request: RegistrationRequest, before: Registration
 ) -> RegistrationRequest:
-    """Keep some of a service's stored fields when ``catalog/register`` changes it.
+    """Copy some fields from the existing registration into a new request.
 
-    These are the service's node annotations, client addresses and lease. Its probe is
-    kept only if the service stays at the same address.
+    This is used when ``catalog/register`` changes a service that was registered in
+    another way. The service keeps its lease, the annotations about its node, and the
+    addresses of the clients that registered it. It also keeps its probe, but only if
+    its host and port stay the same.
     """
     pairs = [pair for pair in request.annotations if pair[0] not in _OF_NODE]
     pairs += [pair for pair in before.annotations if pair[0] in _OF_CLIENTS + _OF_NODE]
@@ -248,10 +258,11 @@ def _written_back(
 
 
 def _tags_written_back(sent: tuple[str, ...], before: Registration) -> tuple[str, ...]:
-    """Return the tags to store when a client writes back the tags that it has read.
+    """Return the tags to store, undoing what reads did to the tag ``leader``.
 
-    Reads add or hide the tag ``leader`` according to the election. So ignore that tag
-    in ``sent``, and keep it only if it was stored before.
+    If a service elects a leader, reads add that tag to the winner and hide it on the
+    other instances. A client may write back the tags that it has read. So the tag
+    ``leader`` in ``sent`` is ignored, and the result has it only if ``before`` has.
     """
     others = without_leader_tag(sent)
     if others == without_leader_tag(before.tags):
@@ -265,7 +276,11 @@ def _is_at(before: Registration, request: RegistrationRequest) -> bool:
 
 
 def _goes_by_results(request: RegistrationRequest) -> bool:
-    """True if each check that is probed keeps its own result, as in Consul."""
+    """True if the instance's status follows from a stored result for each probe.
+
+    That is how Consul works. It requires that the registration is an instance of its
+    own, and that it has probes, all of which belong to named checks.
+    """
     return request.is_separate and not request.has_single_check and request.is_probed
 
 
@@ -276,8 +291,8 @@ def _first_status(request: RegistrationRequest, former: Former | None) -> Status
     """
     if not request.is_probed:
         return Status.HEALTHY
-    # If the registration used to share its instance with other registrations, it has no
-    # check results of its own to keep.
+    # If the registration being replaced shared its instance with other registrations,
+    # it has no check results of its own that the new registration could take over.
     was_shared = former is not None and not former.registration.is_separate
     if _goes_by_results(request) and not was_shared:
         return Status.STARTING
@@ -296,10 +311,14 @@ def _first_status(request: RegistrationRequest, former: Former | None) -> Status
 
 
 def _same_status(request: RegistrationRequest, former: Former) -> Status:
-    """Return the initial status that keeps the instance's current status.
+    """Return an ``initial_status`` with which a write leaves the status unchanged.
 
-    An instance that loses its last probe becomes healthy, because with no probe left,
-    nothing could ever clear an earlier failure.
+    Each request must have an ``initial_status``, even if it only changes the checks or
+    the host of an existing instance.
+
+    There is one exception: if the request removes the instance's last probe, the
+    instance becomes healthy. With no probe left, nothing could ever clear an earlier
+    failure.
     """
     before, slot = former.registration, former.slot
     is_reported = kind_of(slot.cause) in SAID
@@ -309,8 +328,9 @@ def _same_status(request: RegistrationRequest, former: Former) -> Status:
     if lost_probes and not is_reported:
         return Status.HEALTHY
     if slot.status is Status.HEALTHY and before.initial_status is Status.STARTING:
-        # Keep the stored initial status, STARTING. Writing it again does not affect the
-        # instance, which stays healthy.
+        # The instance was registered as STARTING, and has since become healthy. Send
+        # STARTING again, so that the stored `initial_status` does not change. The
+        # instance stays healthy despite that.
         return Status.STARTING
     return slot.status
 

@@ -160,12 +160,15 @@ async def set_status(
 
 
 def _is_known(writer: Writer, owner: Registration, finding: CheckFinding) -> bool:
-    """True if ``catalog/register`` sends a check's current status and output.
+    """True if a status sent to ``catalog/register`` is not new, and can be ignored.
 
-    A tool sends such a request when it reads a check and writes it back. The request
-    does not count as a check result, even if the check is still waiting for its first
-    result. The exception is a waiting check that was created by ``catalog/register``.
-    For that check, the request is the first result, and this function returns False.
+    That is so if the check already has exactly this status and output, as when a tool
+    reads a check and writes it back. Such a request does not count as a result of the
+    check, even if the check is still waiting for its first result.
+
+    There is one exception. If ``catalog/register`` itself created the check, and the
+    check is still waiting, the request does count as its first result. This function
+    then returns False.
     """
     results = writer.catalog.results.of(owner.service_id)
     is_native = not (owner.annotations or owner.is_machine)

@@ -143,10 +143,10 @@ class Document:
             self._unread.pop(_FOLDED[key], None)
 
     def skip_if(self, key: str, value: object) -> None:
-        """Mark a field as read if it equals ``value``.
+        """Suppress the warning about an unused field if the client has sent ``value``.
 
-        We always use ``value``, regardless of what the client sends, so a field with
-        that value needs no warning.
+        This is for fields that we ignore, because we always use ``value`` in their
+        place. If the client has sent that same value, it gets what it asked for.
         """
         if self._values.get(_FOLDED[key]) == value:
             self.skip(key)
@@ -195,11 +195,18 @@ class Document:
         return ""
 
     def strict_text(self, key: str, max_length: int) -> str:
-        """Like ``text``, but refuse an empty value of another type, such as 0."""
+        """Like ``text``, but refuse values such as 0, false or [].
+
+        ``text`` treats these values as absent, because they are empty.
+        """
         return fields.printable(self.as_sent(key, ""), self.name(key), max_length)
 
     def as_sent(self, key: str, default: object) -> object:
-        """Like ``get``, but return an empty value as it is. Null counts as absent."""
+        """Return a field's value even if it is empty, such as 0 or "".
+
+        ``get`` would return None for such a value. If the field is absent or null,
+        return ``default``.
+        """
         self.skip(key)
         return self._sent[self._written[_FOLDED[key]]] if self.has(key) else default
 

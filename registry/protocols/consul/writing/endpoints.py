@@ -123,10 +123,11 @@ class Writes:
     async def _by_id(
         self, request: Request, write: Callable[[str], Awaitable[None]]
     ) -> Reply:
-        """Call ``write`` with the service id in the path.
+        """Call ``write`` with the service id from the request's path.
 
-        If that id is unknown, treat it as a short id, and call ``write`` with the full
-        id.
+        If no registration has that id, the client may have sent a registration's
+        second, shorter id (see ``short_ids``). In that case, call ``write`` again with
+        the full id.
         """
         sent = request.match_info["service_id"]
         try:
@@ -255,8 +256,9 @@ class Writes:
         if consul_id and check_id:
             body.changed("CheckID", "has no effect beside ServiceID")
         remote.refuse_node(self._context.catalog, node, seen_by(request))
-        # The node of a replica also shows the services on the replica's host, so search
-        # that host too.
+        # If the client names a replica as the node, also search the replica's host.
+        # Reads of such a node show the services on that host, so the client may mean
+        # one of them.
         hosts = [
             host
             for name, host in agents.replicas(self._context)

@@ -22,7 +22,8 @@ from registry.protocols.consul.writing.writer import FINALIZE, Writer
 async def register(writer: Writer, read: Callable[[str], CatalogEntry]) -> None:
     """Register a node, a service and check statuses, skipping unchanged parts.
 
-    ``read`` takes the node's current address, and parses the request's body.
+    ``read(address)`` parses the request's body. It is given the address that is
+    currently stored for the node, or "" if there is none.
     """
     record = lookups.own_record(writer)
     entry = read(record.host) if record and record.host else None
@@ -41,14 +42,15 @@ async def register(writer: Writer, read: Callable[[str], CatalogEntry]) -> None:
 async def _add_to_node(
     writer: Writer, entry: CatalogEntry, record: Registration
 ) -> bool:
-    """Try a shortcut that registers a new service on an unchanged node.
+    """Register a new service on an unchanged node, without catching up first.
 
-    Return False if the shortcut does not apply to this entry.
+    Return False if the request does not qualify for this shortcut.
 
-    The shortcut skips the read barrier, which saves one of two round trips to the
-    leader. That is safe because the write only succeeds if the service's plain id is
-    unused. If it is unused, the service cannot be registered under a derived id either
-    (see ``ids``).
+    Normally the replica catches up with the leader before it writes, which takes two
+    round trips to the leader in total. The shortcut needs only one. It is safe even if
+    this replica is behind, because the write succeeds only if the id that
+    ``ids.plain_id`` gives the service is unused. And if that id is unused, the service
+    cannot be registered under a derived id either (see ``ids``).
     """
     node, service = entry.node, entry.service
     if (
@@ -92,7 +94,8 @@ async def _write_entry(writer: Writer, entry: CatalogEntry) -> None:
     if not writer.context.write_rules().machines:
         _warn_of_lost_node(writer, entry)
     elif of_node or service or not (by_service and entry.node.keeps_known):
-        # Write the node first, so that a failing node's new service is never listed.
+        # Write the node before the service. If a check of the node is failing, the new
+        # service is then never listed, not even for a moment.
         await node_writes.register(writer, entry, of_node)
     if service is not None:
         await service_writes.register(writer, service)

@@ -1,21 +1,24 @@
 """Finds the registration that a Consul client means by an id. No I/O.
 
 In Consul, an id is unique only on one agent, so a fleet may use the same id on every
-machine. Our ids are unique in the whole cluster. Each Consul id therefore maps to two
-ids of ours:
+machine. Our ids are unique in the whole cluster. So a Consul id is stored under one of
+two ids of ours:
 
-    plain     the same text, if it is a valid id of ours; the first client gets it
-    private   derived from the id and the client; used if the plain id is taken
+- The *plain id* is the same text, provided that this is a valid id of ours. The first
+  client that registers the Consul id gets it.
+- A *private id* is derived from the Consul id and the client's address or node. It is
+  used if the plain id is taken.
 
-A lookup tries the client's own registration first. A client that has no registration
-under the id may be an operator, or may be the registration's owner, connecting through
-another proxy. Such a client gets another client's registration, if there is only one
-candidate. There are two exceptions:
+When a client sends an id, we first look for its own registration with that id. If it
+has none, the client may be an operator. Or it may be the real owner, which now connects
+through another proxy and so has another address. We therefore use another client's
+registration, provided that only one fits. There are two exceptions:
 
-- A client whose registration was replaced never gets the replacement. Otherwise it
-  would deregister its successor when it stops.
-- A client that has its own agent or names a node (``is_alone``) never gets or replaces
-  another client's registration.
+- If the client's own registration was replaced, we never use the registration that
+  replaced it. Otherwise an old process that stops would deregister its successor.
+- Some clients never use or replace another client's registration (``is_alone``). These
+  are the clients that name a node, or that have their own agent (the setting
+  ``consul.agent_per_machine``).
 
 Only registrations that the client's token covers are considered (see ``Scope``).
 """
@@ -66,7 +69,10 @@ class Client(Struct, frozen=True, gc=False):
 
     @property
     def scope(self) -> str:
-        """The text from which the client's private ids are derived."""
+        """A text that tells this client apart from others: its node or its address.
+
+        ``private_id`` hashes this text, so that different clients get different ids.
+        """
         return f"node {self.node.lower()}" if self.node else self.origin
 
     @property
@@ -98,9 +104,12 @@ class IdLookup(Struct, frozen=True, gc=False):
 
 
 class Chosen(Struct, frozen=True, gc=False):
-    """The id under which to store a registration, and the id that was wanted.
+    """The id that was chosen for a new registration.
 
-    They differ if the wanted id is not available to this token (see `scope.py`).
+    ``wanted`` is the plain or private id that we derived from the Consul id.
+    ``service_id`` is the id under which the registration is really stored. The two
+    differ if the wanted id is not available to this token, because a service of another
+    token has it (see `scope.py`).
     """
 
     service_id: ServiceId
@@ -108,14 +117,21 @@ class Chosen(Struct, frozen=True, gc=False):
 
 
 def plain_id(consul_id: str) -> ServiceId:
-    """Return our id for the first client that registers this Consul id."""
+    """Return the ``service_id`` that a Consul id gets if it is not taken yet.
+
+    That is the Consul id itself. If it is not valid as a ``service_id``, a valid one is
+    derived from it.
+    """
     if SERVICE_ID.fullmatch(consul_id):
         return ServiceId(consul_id)
     return _derived(consul_id, "")
 
 
 def private_id(consul_id: str, client: Client) -> ServiceId:
-    """Return our id for a client that registers a Consul id which is already taken."""
+    """Return a ``service_id`` that is specific to both the Consul id and the client.
+
+    It is used if another client already has the id from ``plain_id``.
+    """
     return _derived(consul_id, client.scope)
 
 
@@ -142,17 +158,19 @@ def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen
     plain, private = plain_id(consul_id), private_id(consul_id, client)
     holder = scope.last_holder(plain)
     gone = None if holder is None else scope.catalog.tombstones.get(holder.service_id)
-    # The plain id can be reused if the registration that last had it was deregistered,
-    # or belonged to this client. Otherwise keep the tombstone: the other client may
-    # come back, and must then learn that its registration has ended.
+    # `gone` is the tombstone of the plain id, if its last registration has ended. The
+    # id can be reused if that registration was deregistered, or belonged to this
+    # client. Otherwise the tombstone must stay: the other client may come back, and
+    # must then learn that its registration has ended.
     if gone and (
         kind_of(gone.cause) is CauseKind.DEREGISTERED or client.owns(gone.registration)
     ):
         holder = None
     if holder is None or _is_earlier_run(holder, service, client):
-        # If the client's token may not use the plain id, fall back to the private id.
-        # Replicas of release 0.2.0 do not support the alternative, a substitute id (see
-        # `scope.py`), but they do look up the private id.
+        # Take the plain id. If a service of another token has it, take the client's
+        # private id. `id_for` would otherwise make up a substitute id (see `scope.py`).
+        # Replicas of release 0.2.0 do not support substitute ids, but they do find a
+        # registration under its private id.
         return Chosen(scope.id_for(plain, private), plain)
     return Chosen(scope.id_for(private), private)
 
@@ -160,16 +178,18 @@ def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen
 def _at_its_address(
     scope: Scope, service: SentService, client: Client
 ) -> Registration | None:
-    """Find a service's registration on the client's node, searching by address.
+    """Find an existing registration of the service by its host and port.
 
-    A lookup by id can miss the registration, because it may be stored under another
-    client's private id.
+    The registration must be on the client's node, and have the same Consul id. A lookup
+    by id can miss it: if another client registered it, it may be stored under an id
+    that was derived from that other client (see ``private_id``).
     """
     catalog, request = scope.catalog, service.request
     for key in catalog.instances.keys_of(request.name, request.host, request.port):
         is_taken = scope.last_holder(plain_id(service.consul_id)) is not None
-        # If the id is new, limit the search, because one address may have thousands of
-        # registrations, such as monitoring targets.
+        # One address may have thousands of registrations, such as monitoring targets.
+        # So if no registration is known to have had this id, look only at the first
+        # few.
         limit = None if is_taken else MAX_REGISTRATIONS_PER_INSTANCE
         for found in islice(nodes.registrations_at(catalog, key), limit):
             if annotations.consul_id(found) == service.consul_id and client.owns(found):
@@ -197,11 +217,14 @@ def _is_earlier_run(holder: Registration, service: SentService, client: Client) 
 def own_registrations(
     scope: Scope, consul_id: str, client: Client
 ) -> list[Registration]:
-    """Return a client's registrations of a Consul id, newest first.
+    """Return the client's own registrations that have this Consul id, newest first.
 
-    Usually there is at most one. There can be several if one of them got its
-    ``service_id`` from a replica that was behind, or if the client registered them with
-    earlier tokens, which covered fewer services than its current token does.
+    Usually there is at most one. There can be several, with different values of
+    ``service_id``, in two cases:
+
+    - A replica that was behind chose the ``service_id`` of one of them.
+    - The client registered them with earlier tokens, which covered fewer services than
+      its current token does.
     """
     own = scope.registrations(private_id(consul_id, client))
     own += filter(client.owns, scope.registrations(plain_id(consul_id)))
@@ -239,7 +262,9 @@ def find_check(scope: Scope, check_id: str, client: Client) -> IdLookup:
     """Find the registration for a check id that the client sent."""
     owners = iter(scope.catalog.results.owners(check_id))
     only = scope.exact(next(owners, ""))
-    # A fast path for nearly all reports, which avoids computing a private id.
+    # Shortcut: exactly one registration has this check, and it is the client's own
+    # service. That is true for nearly all results of TTL checks, and saves computing
+    # `private_id`.
     if only and only.name and client.owns(only) and next(owners, None) is None:
         return IdLookup(only, is_certain=True)
     for consul_id in _services_named_in(check_id):
@@ -264,11 +289,13 @@ def find_check(scope: Scope, check_id: str, client: Client) -> IdLookup:
 
 
 def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration | None:
-    """Return the client's newest registration that has this check, as Consul would.
+    """Return the client's own registration that has the check ``check_id``.
 
-    Either of two lists can be very long: the registrations that have this check id, and
-    the registrations of this client. We iterate over both in parallel, and stop at the
-    end of the shorter list.
+    If there are several, return the newest, as Consul would.
+
+    We could search all registrations that have this check id, or all registrations of
+    this client. One complete search is enough, but either list can be very long. So we
+    step through both lists together, and stop when the shorter one ends.
     """
     registrations = client.registrations(scope.catalog)
     found: list[Registration] = []
@@ -283,9 +310,10 @@ def own_with_check(scope: Scope, check_id: str, client: Client) -> Registration 
 
 
 def _owners(scope: Scope, check_id: str) -> Iterator[Registration | None]:
-    """Yield the registrations that have the check ``check_id``, newest first.
+    """Yield the service registrations that have the check ``check_id``, newest first.
 
-    Yield None in place of a machine record, or of a registration outside the scope.
+    A machine record can also have the check, and so can a service that the client's
+    token does not cover. For each of those, yield None.
     """
     for owner in map(scope.exact, scope.catalog.results.owners(check_id)):
         yield owner if owner is not None and not owner.is_machine else None
@@ -297,9 +325,11 @@ def has_check(owner: Registration, check_id: str) -> bool:
 
 
 def find_displaced(scope: Scope, check_id: str, client: Client) -> IdLookup:
-    """Find a TTL check's registration if another service has taken its address.
+    """Find an ended registration with this TTL check that could be restored.
 
-    ``is_certain`` is true in the result if the registration belongs to this client.
+    This searches the registrations that ended because another service registered at
+    their host and port. In the result, ``is_certain`` is true if the registration
+    belongs to this client.
     """
     replaced = scope.catalog.tombstones.replaced_with(check_id)
     owners = [r for r in replaced if scope.covers(r.name)]
@@ -312,9 +342,10 @@ def find_displaced(scope: Scope, check_id: str, client: Client) -> IdLookup:
 
 
 def own_displaced(scope: Scope, consul_id: str, client: Client) -> list[Registration]:
-    """Return a client's registrations whose address another service has taken.
+    """Return the client's registrations that another service has displaced.
 
-    A late TTL report could still revive these registrations.
+    Such a registration has ended because the other service registered at the same host
+    and port. But a late result for one of its TTL checks could still bring it back.
     """
     return [
         gone.registration
@@ -340,7 +371,11 @@ def was_replaced(scope: Scope, consul_id: str, client: Client) -> bool:
 
 
 def _services_named_in(check_id: str) -> tuple[str, ...]:
-    """Return the possible values of ID in ``service:ID`` and ``service:ID:n``."""
+    """Return the Consul service ids that a default check id may refer to.
+
+    Default check ids have the form ``service:ID`` or ``service:ID:n``. So
+    ``service:web:1`` may belong to the service id ``web:1``, or to ``web``.
+    """
     if not check_id.startswith(ID_PREFIX):
         return ()
     rest = check_id.removeprefix(ID_PREFIX)
@@ -361,7 +396,8 @@ def _namesakes(
 ) -> Iterator[Registration]:
     """Yield the registrations in ``among`` that have this Consul id.
 
-    Only the service that last held the plain id is considered.
+    Different services may use the same Consul id. Only one service is considered: the
+    one whose registration most recently had the id from ``plain_id``.
     """
     first = scope.last_holder(plain_id(consul_id))
     if first is None:
@@ -374,7 +410,12 @@ def _namesakes(
 def _choose_candidate(
     candidates: Iterable[Registration], at_its_host: Iterable[Registration]
 ) -> IdLookup:
-    """Choose the only candidate, or the only candidate at the client's host."""
+    """Choose one of several registrations, if the choice is unambiguous.
+
+    If ``candidates`` has exactly one registration, choose it. If it has several, try
+    ``at_its_host``, the candidates that run on the client's host. If there is exactly
+    one of those, choose it.
+    """
     found = _only(candidates)
     if found.is_ambiguous and (near := _only(at_its_host)).registration:
         return near

@@ -118,12 +118,15 @@ def _is_due(writer: Writer, records: list[Registration], r: Registration) -> boo
 def _waits_for_checks(
     writer: Writer, records: list[Registration], service: Registration
 ) -> bool:
-    """True if a service should stay until its own failing checks remove it.
+    """True if a service must not be deregistered yet when its machine leaves.
 
-    That is the case if the service has checks, and one of the machine's ``records``
-    keeps the service out of lookups. Those records are removed with the machine's last
-    instance. If the service were deregistered now, its program could register again
-    once the records are gone, and would be listed.
+    That is so if the service has checks, and the service is currently unlisted because
+    one of the machine's ``records`` is not healthy. The service then stays until its
+    own failing checks remove it.
+
+    The reason is that the machine's records are removed together with its last
+    instance. If we deregistered the service now, its program could register it again
+    after the records are gone, and the service would then be listed.
     """
     ids = {record.service_id for record in records}
     return bool(service.checks) and any(

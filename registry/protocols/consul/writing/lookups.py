@@ -64,10 +64,11 @@ async def check_owner(
     allows_replaced: bool = False,
     revives: bool = False,
 ) -> Registration:
-    """Return the owner of a check: a registration or a machine record.
+    """Return the registration or machine record that has the check ``check_id``.
 
-    Set ``revives`` if the request proves that the service is alive, like a heartbeat. A
-    registration that lost its address to another service is then restored.
+    Set ``revives`` if the request proves that the service is alive, like a heartbeat.
+    If the check's registration has ended because another service registered at the same
+    host and port, it is then restored.
     """
     found = await _look_up(writer, lambda: _find_check(writer, check_id))
     if revives and not found.is_certain:
@@ -86,9 +87,9 @@ async def check_owner(
 
 
 def _is_elsewhere(writer: Writer, check_id: str) -> bool:
-    """True if the check belongs to another machine than the client's.
+    """True if a machine other than the client's has a machine check with this id.
 
-    Only machine records that the client has the permission to change are considered.
+    Machine records that the client has no permission to change are ignored.
     """
     some = islice(writer.catalog.results.owners(check_id), MAX_EXPLAINED)
     owners = map(writer.catalog.registration, some)
@@ -101,7 +102,11 @@ def _is_elsewhere(writer: Writer, check_id: str) -> bool:
 
 
 def _find_check(writer: Writer, check_id: str) -> IdLookup:
-    """Find a check's owner. As on Consul's agent, the newest registration wins."""
+    """Find the service registration or machine record that has a check.
+
+    If both the client's machine and one of its services have a check with this id,
+    choose the one that was registered last, as Consul's agent does.
+    """
     if (record := record_with(writer, check_id)) is not None:
         guest = ids.own_with_check(writer.scope, check_id, writer.client)
         if guest is None or guest.generation < record.generation:
@@ -110,10 +115,12 @@ def _find_check(writer: Writer, check_id: str) -> IdLookup:
 
 
 async def _revived(writer: Writer, check_id: str, present: IdLookup) -> IdLookup:
-    """Restore the check's registration if another service took over its address.
+    """Restore an ended registration that has this check, and return it.
 
-    ``present`` is the result of the ordinary lookup. Another client's registration is
-    restored only if that lookup found no candidate.
+    This applies to a registration that ended because another service registered at the
+    same host and port. ``present`` is the result of the lookup among the live
+    registrations, and is returned if there is nothing to restore. A registration of
+    another client is restored only if that lookup found no candidate.
     """
     found = ids.find_displaced(writer.scope, check_id, writer.client)
     if found.registration is None or not (found.is_certain or present == IdLookup()):
@@ -149,9 +156,10 @@ def _why_not(writer: Writer, found: IdLookup) -> str:
 
 
 def _records(writer: Writer) -> list[Registration]:
-    """Return the machine's records that apply to any of the client's services.
+    """Return the records of the client's machine that concern this client.
 
-    The client's services are those that it may register.
+    Each machine record applies to certain services. It concerns the client if the
+    client may register at least one of them.
     """
     found = writer.catalog.machines.find(writer.client.machine)
     return [
@@ -194,11 +202,12 @@ def known_record(writer: Writer) -> Registration | None:
 
 
 def record_with(writer: Writer, check_id: str) -> Registration | None:
-    """Return the machine record that contains the check ``check_id``, or None.
+    """Return the record of the client's machine that has a check, or None.
 
-    Only records that describe the client's machine, and that the client may change, are
-    considered. If several contain the check, prefer the client's own record (see
-    ``own_record``), and then the newest.
+    A machine has one record for each set of permissions. Records that the client may
+    not change are ignored. If several of the others have the check, prefer the record
+    that was written with this client's permissions (``own_record``). Otherwise take the
+    newest.
     """
     if not writer.catalog.machines.slots:
         return None

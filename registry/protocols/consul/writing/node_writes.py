@@ -27,7 +27,11 @@ MAX_DESCRIBED_NODES = 100_000
 async def register(
     writer: Writer, entry: CatalogEntry, checks: Sequence[NamedCheck]
 ) -> None:
-    """Write the record of an entry's node, with the node's own ``checks``."""
+    """Store the node of a ``catalog/register`` request as a machine record.
+
+    ``entry`` is the parsed request. ``checks`` are those of its checks that belong to
+    the node itself, and not to a service.
+    """
     writer.permissions.permit_any()
     is_optional = entry.service is not None and not checks
     is_full = len(writer.catalog.machines.slots) >= MAX_DESCRIBED_NODES
@@ -118,7 +122,10 @@ async def deregister(writer: Writer) -> None:
 
 
 async def set_maintenance(writer: Writer, is_on: bool, reason: str) -> None:
-    """Begin or end a machine's maintenance, which covers the client's services."""
+    """Begin or end the maintenance of the client's machine.
+
+    The maintenance affects only the services that the client may register.
+    """
     writer.permissions.permit_any()
     await writer.catch_up()
     writer.need_machines("the maintenance of a node")
@@ -141,9 +148,11 @@ async def for_each[T](
     done: str,
     what: str = "services",
 ) -> None:
-    """Call ``write`` for a node's items concurrently.
+    """Call ``write`` concurrently for each of a node's services or sessions.
 
-    ``done`` and ``what`` are words for the error message if there are too many items.
+    At most MAX_OF_A_NODE items of ``found`` are handled. If there are more, raise
+    Overloaded afterwards. Its message is built from ``what`` and ``done``, as in "1000
+    *services* of the node were *moved*".
     """
     writes = map(write, found[:MAX_OF_A_NODE])
     for result in await asyncio.gather(*writes, return_exceptions=True):

@@ -18,9 +18,11 @@ from registry.protocols.consul.writing.services import Node
 def described(
     node: Node, services: Collection[str], known: Registration | None
 ) -> RegistrationRequest:
-    """Return a request that writes a node's record, leaving out the checks.
+    """Return a request that stores a node as a machine record, without checks.
 
-    ``known`` is the existing record that describes the node for this client.
+    ``known`` is the node's existing record, if there is one (see
+    ``lookups.known_record``). The request starts from that record's values, and updates
+    them from ``node``.
     """
     pairs = {} if known is None else dict(known.annotations)
     addresses = [] if known is None else [known.host, *known.machine[1:]]
@@ -48,7 +50,11 @@ def with_checks(
     before: Registration | None,
     checks: Sequence[NamedCheck],
 ) -> RegistrationRequest:
-    """Return the request that replaces ``before``. Raises InvalidField."""
+    """Add ``checks`` to a request for a node's record. Raises InvalidField.
+
+    ``before`` is the stored record that the request replaces, or None. The write
+    succeeds only if that record has not changed in the meantime.
+    """
     is_probed = any(not check.is_reported for check in checks)
     return changes.bounded(
         replace(

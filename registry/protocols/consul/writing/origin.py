@@ -55,8 +55,9 @@ def _address_of(request: Request) -> str:
 def default_host(request: Request, config: Config) -> str:
     """Return the host of a service without ``Address``: the machine of the client."""
     origin, peer = _address_of(request), _peer_of(request)
-    # If a proxy reports a loopback address for the client, the client is on the proxy's
-    # machine.
+    # Prefer the client's address, which a proxy may have forwarded. If that is a
+    # loopback address, the client runs on the proxy's machine, so try the proxy's
+    # address (`peer`) next.
     for host in ("" if origin == SOCKET else origin, peer):
         if _is_reachable_host(host):
             return host

@@ -81,8 +81,9 @@ async def try_to_register(
         return  # Skip the write: registrators resend everything periodically.
     neighbours = _neighbours(writer, request)
     ending = None
-    # Record a problem only if this client takes back an id that another client had
-    # taken from it. A single takeover may just be a service that moved.
+    # If two clients keep taking one id from each other, record that for `registry
+    # doctor`. So record it only when this client takes back an id that it had lost. A
+    # single takeover may just mean that the service has moved.
     if (
         before is not None
         and before.host != canonical_host(request.host)
@@ -106,10 +107,11 @@ def _neighbours(writer: Writer, request: RegistrationRequest) -> set[str]:
 
 
 def _warn_of_ended(writer: Writer, left: set[str]) -> None:
-    """Warn if this request ended other services' registrations at its address.
+    """Warn the client if its registration has displaced other services.
 
-    ``left`` names the services that were at the address before the write, but are gone
-    now.
+    Registering at a host and port can end the registrations that other services have
+    there. ``left`` names the services that were at this address before the write, and
+    are no longer there.
     """
     ended = [
         name
@@ -129,9 +131,10 @@ def _warn_if_elsewhere(
 ) -> None:
     """Warn if the host changed: the service moved, or two machines share an id."""
     if canonical_host(replaced.host) != canonical_host(new.host):
-        # `_OR_AGENTS` suggests, among other things, adding a check. Suggest that only
-        # if the old registration came from Consul's API, because a registration from
-        # the native API is replaced even if it has a check.
+        # The text `_OR_AGENTS` gives more advice, such as adding a check. A check
+        # protects a registration from being replaced only if it came from Consul's API.
+        # So leave that advice out if the replaced registration came from the native
+        # API.
         is_consuls = annotations.text(replaced, annotations.ORIGIN)
         remedy = "an ID of its own" + (_OR_AGENTS if is_consuls else "")
         writer.warn(
@@ -160,9 +163,10 @@ async def deregister(writer: Writer, consul_id: str) -> None:
 
 
 def _takeover_trouble(writer: Writer, ended: Registration) -> ClientTrouble | None:
-    """Return a problem to record if the client ends another machine's service.
+    """Describe the problem if a client ends a registration made by another machine.
 
-    Ending an instance that is unhealthy, draining or already gone is not a problem.
+    The result is recorded for ``registry doctor``. Return None if there is no problem,
+    for example because the instance is unhealthy, draining or already gone.
     """
     client, instance = writer.client, writer.catalog.instance(ended.service_id)
     owner = annotations.machine_at(annotations.text(ended, annotations.ORIGIN))
@@ -199,7 +203,8 @@ async def set_maintenance(
 def _is_repeated(request: RegistrationRequest, before: Registration) -> bool:
     """True if a request changes nothing, so that the write can be skipped.
 
-    A registration that is blocked from a name is always written again, because the name
-    may have become free.
+    The result is always False for a *blocked* registration, which lookups of a name
+    omit because another service had that name first. That name may have become free, so
+    the registration must be written again.
     """
     return not before.bars and changes.is_same(request, before)

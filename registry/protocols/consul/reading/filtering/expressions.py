@@ -222,7 +222,13 @@ def _at(
     *,
     if_missing: bool,
 ) -> Test:
-    """Return a test that follows a path into a value, and compares what it finds."""
+    """Return a predicate that tests one nested field of a document.
+
+    ``path`` has the names that lead to the field, such as ``["Service", "Port"]``.
+    ``shape`` describes the document's fields and their types. ``compare`` takes the
+    field's type, and returns the test for its value. If a map on the way lacks the
+    selected key, the predicate returns ``if_missing``.
+    """
     if not path:
         return compare(shape)
     if isinstance(shape, list):

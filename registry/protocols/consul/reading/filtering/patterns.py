@@ -22,9 +22,9 @@ from registry.protocols.consul.reading.filtering.pattern_length import (
 from registry.protocols.consul.reading.filtering.simple_patterns import for_re2
 from registry.protocols.plain_errors import shown
 
-# The maximum total length of a filter's patterns, with counted repetitions expanded. It
-# is large enough for ``^.{1,255}$``, and for every pattern that release 0.3.0 accepted
-# (see ``simple_patterns``).
+# The maximum total length of a filter's regular expressions, after repetitions are
+# written out: ``a{3}`` counts as ``aaa``. The limit is large enough for ``^.{1,255}$``,
+# and for every pattern that release 0.3.0 accepted (see ``simple_patterns``).
 MAX_WRITTEN_OUT = 300
 # The memory limit of one compiled pattern. At the limit, RE2 searches more slowly.
 MAX_BYTES = 128 * 1024

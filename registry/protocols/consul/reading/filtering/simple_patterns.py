@@ -53,8 +53,11 @@ def for_re2(pattern: str) -> str:
 
 def _listed(atom: str, flags: re.RegexFlag) -> str:
     """Return an RE2 character class that explicitly lists what ``atom`` matches."""
-    # Collect the code points at which a matching range may start or end. Outside ASCII,
-    # that can only happen at a character that appears in the atom.
+    # `atom` is a pattern for one character, such as `[a-z]`. Instead of testing it on
+    # all of Unicode, split the code points into ranges that match either completely or
+    # not at all, and test the first character of each range. `edges` has the starts of
+    # these ranges: each ASCII character, and each character in the atom's text together
+    # with its successor.
     edges = {*range(129), *(ord(c) + step for c in atom for step in (0, 1)), _END}
     if re.IGNORECASE in flags and "-" in atom and max(atom) > "\uffff":
         edges |= _edges_of_small_letters()
