@@ -1,15 +1,18 @@
-"""Makes the copies in the registry equal to the list of a source.
+"""Updates a sync's copies in the registry so that they match the source's list.
 
 1. The reconciler writes only while the source has a complete, current list.
-2. New copies are written before old ones end, so that a service that moves is never
-   empty. But a former leader loses its tag first, so that there are never two leaders.
+2. It writes new copies before it removes old ones, so that a service that moves is
+   never empty. There is one exception: if another instance has become a service's
+   leader, the old leader's copy loses the tag ``leader`` first. That way, the service
+   never has two leaders.
 3. If the registry refuses a new copy, the reconciler keeps the old copies that the new
    one might replace. It does not keep them if the source reports the new copy as
-   unhealthy.
-4. The reconciler keeps no state on disk. The response to each report has a checksum of
-   the copies. If that is not the expected checksum, the reconciler reads the copies
-   again. So it notices a restore, a copy that was deregistered, and a write with an
-   unknown outcome.
+   unhealthy, or if the catalog is full and they must make room.
+4. The reconciler keeps no state on disk. It regularly sends the registry a *report*,
+   which renews the sync's lease, and the response has a checksum of the copies. If that
+   is not the expected checksum, the reconciler reads the copies again. This is how it
+   notices that the cluster was restored, that a copy was deregistered, or that a write
+   with an unknown outcome took effect.
 """
 
 import os
@@ -204,13 +207,15 @@ class Reconciler:
         for known in self._ended(wanted, listing):
             crashed = stored(listing.crash_of(known.origin))
             by_crash.setdefault(crashed, []).append(known)
-        # Remove crashed instances last, since the end of the last instance decides
-        # whether a service counts as down.
+        # Remove the cleanly stopped instances first, and the crashed ones last. The
+        # registry looks at how a service's last instance ended to decide whether the
+        # service is down, so a crash must not be followed by a clean stop.
         for crashed, ended in sorted(by_crash.items()):
             for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
                 await self._remove(ended[at : at + limits.MAX_COPIES_AT_ONCE], crashed)
-        # A report that was sent during these writes may have reloaded the copies, and
-        # so replaced ``known``.
+        # The writes above may have sent a report, and a report may reload the copies
+        # into a new ``known`` dict. In that case we cannot assume that the copies match
+        # the listing.
         self._is_in_step = self.known is copies
 
     def _known_in(self, listing: SourceListing) -> Mapping[str, Copy]:
@@ -228,12 +233,17 @@ class Reconciler:
             return is_same
         if not wanted.machine:
             return not known.machine
-        # Accept a copy that has more machine names than the sync has found now. While
-        # its machine boots, the sync may not find all addresses.
+        # The copy is up to date if it has all the machine names and addresses that the
+        # sync finds now. It may have more, because the sync may not find all addresses
+        # while its machine is still booting.
         return set(known.machine).issuperset(wanted.machine)
 
     def _by_id(self, wanted: Sequence[WantedInstance]) -> dict[str, WantedInstance]:
-        """Index the wanted copies by id. If two share an id, keep the existing one."""
+        """Return the wanted instances by id, and record duplicate ids as problems.
+
+        If two different instances have the same id, prefer the one whose copy is
+        already in the registry. Otherwise the first one wins.
+        """
         found: dict[str, WantedInstance] = {}
         self._duplicates = []
         for one in wanted:
@@ -252,7 +262,12 @@ class Reconciler:
     def _without_rivals(
         self, wanted: dict[str, WantedInstance], listing: SourceListing
     ) -> dict[str, WantedInstance]:
-        """Leave out each wanted copy whose id belongs to a copy that must be kept."""
+        """Return ``wanted`` without the instances that would overwrite a kept copy.
+
+        The listing can ask to keep the copies of an origin, such as a file that is
+        broken for now. An instance from another origin must not take the id of such a
+        copy.
+        """
         kept = {
             service_id
             for service_id, known in self._known_in(listing).items()
@@ -308,9 +323,9 @@ class Reconciler:
             remarks = await self._write((), [one.service_id for one in batch], crashed)
             refused = {one.service_id for one in remarks}
         for known in batch:
-            # Forget the copy even if its removal was refused. If this token may not
-            # remove a copy, the registry hides that copy from the sync, and reports a
-            # problem.
+            # Remove the copy from ``known`` even if the registry refused to remove it.
+            # If the sync's token may not remove a copy, the registry also leaves that
+            # copy out of the sync's list of copies, and reports a problem instead.
             self.known.pop(known.service_id, None)
             if known.service_id not in refused:
                 self._on_change(Change("removed", known))
@@ -322,9 +337,11 @@ class Reconciler:
     async def _write(
         self, put: Sequence[WantedInstance], ids: Sequence[str], crashed: str = ""
     ) -> list[CopyRemark]:
-        # Read the term before sending the report below, which may change it. If the
-        # term changes, another process may have written a newer list. This batch is
-        # then outdated, and the old term makes the registry refuse it.
+        # The term is a number that changes when a process takes over the sync, and the
+        # registry refuses writes with an old term. Read it before the report below,
+        # which may change it. If it does change, another process may have written a
+        # newer list in the meantime. This batch is then outdated, so we want the
+        # registry to refuse it.
         term = self._term
         if time.monotonic() >= self.report_due_s:
             await self.report()

@@ -15,8 +15,9 @@ class Reserved:
     def __init__(self) -> None:
         # Maps each reserved name to its owner, which may be a namespace, for example.
         self.owners: Mapping[str, str] = {}
-        # The sync's copies. Their origins show whose instances are currently listed
-        # under each name.
+        # The copies that the registry has for this sync. A copy's ``origin`` says which
+        # part of the source it came from. So the copies show which part, such as which
+        # namespace, is currently listed under a name.
         self.copies: Collection[Copy] = ()
         self.problems: list[str] = []
         self._checksum: int | None = 0
@@ -25,7 +26,10 @@ class Reserved:
 
     @property
     def is_possible(self) -> bool:
-        """False until the registry's upgrade to 0.4.0 is finalized."""
+        """True if the registry can reserve names.
+
+        It cannot do so until its upgrade to 0.4.0 is finalized.
+        """
         return self._checksum is not None
 
     async def follow(
@@ -45,9 +49,10 @@ class Reserved:
     async def reserve(
         self, target: TargetRegistry, sync: str, term: int, owners: Mapping[str, str]
     ) -> None:
-        """Reserve the names that are still free.
+        """Ask the registry to reserve those names in ``owners`` that are still free.
 
-        The result is read after the sync's next report to the registry.
+        This does not update ``self.owners``. ``follow`` does that, after the sync's
+        next report to the registry.
         """
         missing = [item for item in owners.items() if item[0] not in self.owners]
         if not (missing and self.is_possible):

@@ -32,7 +32,9 @@ class Source(ABC):
         # The name of the sync. If the name is empty, ``follow`` sets it once, before it
         # first calls ``changed``.
         self.name = name
-        # Distinguishes two sources that got the same name by mistake. Empty if unknown.
+        # Identifies what this source reads, such as a particular cluster. If two
+        # different sources are given the same sync name by mistake, the registry can
+        # tell them apart by this value. Empty if unknown.
         self.identity = ""
         # Why there is no current list; empty if there is one.
         self.error = NOT_READ

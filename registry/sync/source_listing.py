@@ -33,7 +33,8 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
     health_problem: str
     # A hash that changes whenever one of the fields above does.
     digest: str
-    # The names and addresses of the sync's machine, if the instance runs there.
+    # If the instance runs on the same machine as the sync, these are the names and
+    # addresses of that machine.
     machine: tuple[str, ...] = ()
     # Additional fields of the copy. Only the copies of a link have them.
     more: Mapping[str, object] = {}
@@ -47,10 +48,12 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
         body: Mapping[str, object],
         health_problem: str = "",
     ) -> Self:
-        """Build an instance. ``key`` is unique in the sync, and survives restarts.
+        """Build a wanted instance, and compute its id and its digest.
 
-        If the body has no ``service_id``, the id consists of the first item of ``key``
-        and a hash.
+        ``key`` identifies the instance. It must be unique within the sync, and stay the
+        same across restarts. If ``body`` has no ``service_id``, the id is made from the
+        first item of ``key``, followed by a hash of the sync's name and the whole
+        ``key``.
         """
         origin, health_problem = stored(origin), stored(health_problem)
         service_id = str(body.get("service_id") or unique_name(key[0], sync, *key))
@@ -59,7 +62,10 @@ class WantedInstance(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def has_leader_tag(self) -> bool:
-        """True if it has the tag ``leader``. The body is not validated yet."""
+        """True if the instance has the tag ``leader``.
+
+        ``body`` has not been validated yet, so its ``tags`` may have any type.
+        """
         tags = self.body.get("tags")
         return isinstance(tags, list) and any(is_leader_tag(str(tag)) for tag in tags)
 
@@ -134,8 +140,9 @@ class SourceListing:
     # Given the origin of a copy that ends, describes how its program crashed. Returns
     # '' for a clean stop.
     crash_of: Callable[[str], str] = lambda _origin: ""
-    # Returns True for an origin whose wanted instance is incomplete. The existing copy
-    # may then have more fields than the wanted instance, so it is replaced only if the
+    # Takes the origin of a wanted instance. Returns True if the source does not know
+    # all fields of that instance, as for a pod whose labels are unknown. The existing
+    # copy may have the missing fields. So the reconciler replaces that copy only if the
     # instance's health has changed.
     lacks_details: Callable[[str], bool] = lambda _origin: False
     # The ids that this listing covers, or None for all. See ``partial_listing``.

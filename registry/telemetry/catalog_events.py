@@ -1,14 +1,19 @@
 """Logs what happens to the catalog. The leader does it for all replicas.
 
+Every replica gets the same events, but only the leader writes them to its log. An event
+passes through these stages:
+
     applied -> waiting -> written -> safe on disk -> Shipped    if the log is shipped
                        -> written                               otherwise
 
-The diagram shows the stages of an event. `Shipped` is the command that tells the
-catalog which events it no longer needs to keep. Every replica gets the same events, and
-only the leader writes them. If the log is shipped, the catalog keeps each event until
-it is on disk in the leader's spool. So a new leader can first write the events that its
-predecessor may have lost. An event that is written twice has the same ``event_id`` and
-ends up as one row.
+If the log is shipped, an event must survive a change of the leader. So the catalog
+keeps each event until its line is on disk in the leader's spool (the queue of lines to
+ship). The leader then proposes the command `Shipped`, which tells the catalog which
+events it can drop.
+
+A new leader first writes the events that the catalog still keeps, because its
+predecessor may have lost them. If an event is written twice, both lines have the same
+``event_id``, and end up as one row.
 """
 
 import asyncio
@@ -92,10 +97,15 @@ class CatalogEventLogger(Listener):
         *,
         logs_registrations: bool = True,
     ) -> None:
-        """``write`` gets each event, and also the event's id if the log is shipped.
+        """Create the logger.
 
-        ``make_safe`` returns True once everything written survives the end of this
-        process and of its machine. It is None if the log is not shipped.
+        ``write`` is called with each event and the event's id. The id is empty if the
+        log is not shipped.
+
+        ``make_safe`` saves the lines that were written so far. It returns True once
+        they would survive a crash of this process or of its machine. Pass None if the
+        log is not shipped.
+
         ``logs_registrations`` is False if the log level hides the lines about
         registrations.
         """
@@ -116,10 +126,10 @@ class CatalogEventLogger(Listener):
         machine.log_registrations(is_on=False)
 
     def restored(self) -> None:
-        """Do nothing.
+        """Do nothing when the catalog is replaced by a snapshot.
 
-        Only followers get snapshots, and a follower rereads the events when it becomes
-        the leader.
+        Only followers receive snapshots, and followers log no events. If a follower
+        later becomes the leader, it reads the kept events from the catalog anyway.
         """
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
@@ -189,7 +199,7 @@ class CatalogEventLogger(Listener):
 
     async def _ship(self, make_safe: MakeSafe) -> None:
         if self._machine.events.shipped == NEVER_SHIPPED:
-            await self._propose(0)  # From here on, the catalog keeps its events.
+            await self._propose(0)  # The first `Shipped` makes the catalog keep events.
         while True:
             await self._has_written.wait()
             self._has_written.clear()

@@ -1,8 +1,11 @@
-"""A replica's counters: plain numbers that only the event loop changes (I3).
+"""A replica's counters, kept as plain numbers.
 
-Counting is one addition without a lock. `metrics.py` shows the numbers when they are
-scraped. Every label has a bounded number of values: HTTP paths are counted by their
-templates, and causes, results and codes are constants of this project.
+Only the event loop changes them (invariant I3 in architecture.md), so counting is one
+addition without a lock. `metrics.py` turns the numbers into metrics when Prometheus
+scrapes them.
+
+Every label has a bounded number of values. HTTP paths are counted by their templates,
+and causes, results and codes are constants of this project.
 """
 
 from bisect import bisect_left
@@ -148,7 +151,11 @@ class Counters:
                 histogram.setdefault((method, route), Latencies()).add(latencies)
 
     def observe_proposal(self, result: str, latency_s: float, count: int = 1) -> None:
-        """Count proposals. ``result`` is an outcome or an error's stable code."""
+        """Count writes that were proposed to Raft, and record how long they took.
+
+        ``result`` says how they ended: an outcome such as "committed", or an error's
+        ``code``.
+        """
         _add(self._proposals, result, count=count)
         _observe(self._proposal_latencies, (), latency_s, count)
 
@@ -190,11 +197,19 @@ class Counters:
         return perf_counter() - self._task_failed_s < TASK_FAILING_S
 
     def observe_hold(self) -> None:
-        """Count one time that evictions were put on hold."""
+        """Count one time that the leader put evictions on hold.
+
+        During a hold, the leader does not remove registrations whose leases have
+        expired. This happens, for example, if many leases expire at once.
+        """
         _add(self._eviction_holds)
 
     def observe_opinion(self, result: str) -> None:
-        """Count one second opinion on a failed probe, whether given or received."""
+        """Count one second opinion, whether this replica gave it or received it.
+
+        When an instance fails its check, the leader asks the other replicas to probe
+        the instance, too. Their results are the second opinions.
+        """
         _add(self._opinions, result)
 
     def observe_revivals(self, count: int) -> None:

@@ -131,7 +131,10 @@ def json_line(line: Mapping[str, object]) -> str:
 
 
 def bounded(value: object, depth: int = 0) -> object:
-    """Return ``value`` with a limited size and only JSON types, or else as text."""
+    """Convert a field's value to JSON types, and limit its size.
+
+    A value that has no JSON type, or is nested too deeply, becomes a text.
+    """
     try:
         if isinstance(value, str):
             return safe_text(value)
@@ -178,8 +181,8 @@ def timestamp(at_ms: int) -> str:
     return f"{_second(at_ms // 1000)}.{at_ms % 1000:03}Z"
 
 
-# Cache the texts of several seconds, because events carry times from the clocks of
-# different replicas.
+# Cache more than the current second. Events carry times from the clocks of different
+# replicas, so consecutive lines may jump between several seconds.
 @lru_cache(16)
 def _second(at_s: int) -> str:
     return datetime.fromtimestamp(at_s, UTC).isoformat().removesuffix("+00:00")

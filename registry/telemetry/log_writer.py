@@ -54,8 +54,9 @@ class LineWriter:
         self._gather_s = gather_s
         self._max_lines = max_lines
         self._max_bytes = max_bytes
-        # The lock of a Condition is reentrant. It must be, as a __del__ that logs can
-        # run at any point.
+        # This lock must be reentrant, which the default lock of a Condition is. The
+        # garbage collector can run a __del__ method at any point, even while this
+        # thread holds the lock, and that method may log.
         self._changed = threading.Condition()
         self._queue: deque[bytes] = deque()
         self._writing = 0

@@ -1,10 +1,14 @@
 """Builds the response to a Prometheus scrape. Only this module uses prometheus_client.
 
-Numbers are kept as plain values (`counters.py`, and the sources that other parts
-register) and become metrics only when they are scraped. So counting takes no lock, and
-the names are exactly those written here: the library would rename the gauge
-``registry_services_total``, and add ``_created`` series. `metric_table.py` has the
-kind, help and labels of each metric.
+We do not count with that library's Counter and Gauge classes. The numbers are plain
+values, kept in `counters.py` or by other parts of the replica, and become metrics only
+during a scrape. This has two advantages:
+
+- Counting takes no lock.
+- The metrics have exactly the names that we give them. The library would rename the
+  gauge ``registry_services_total``, and add ``_created`` series.
+
+`metric_table.py` has the kind, help text and labels of each metric.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -36,9 +40,10 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 # A peer counts as down if it has sent nothing for this long. Peers normally send a
 # message at least once a second.
 PEER_SILENT_S = 5.0
-# A service in panic mode is not counted in `registry_panic` if a failover takes its
-# calls. A scrape looks for a failover in at most this many services, because it cannot
-# yield to the event loop.
+# A service is in panic mode if it lists ejected instances because it has no others.
+# `registry_panic` counts such services, except those whose calls go to a failover. A
+# scrape checks at most this many services for a failover, because it blocks the event
+# loop while it runs.
 MAX_EXCUSED_PANICS = 100
 
 Source = Callable[[], Mapping[str, float]]
@@ -49,7 +54,11 @@ HistogramSource = Callable[[], Mapping[tuple[str, ...], Latencies]]
 
 
 class Metrics(Counters, Collector):
-    """Counts what is observed, and reads the replica's state at each scrape."""
+    """All metrics of a replica.
+
+    The counters are inherited from ``Counters``. The other values are read from the
+    replica's state at each scrape.
+    """
 
     def __init__(self, view: Callable[[], ClusterView], catalog: Catalog) -> None:
         super().__init__()
@@ -78,7 +87,11 @@ class Metrics(Counters, Collector):
         self._histogram_sources[name] = histogram
 
     def register_settling(self, settle: Callable[[], None]) -> None:
-        """Call ``settle`` before each scrape, to flush counts kept elsewhere."""
+        """Add a function that is called before each scrape.
+
+        Some code, such as the fast path, keeps its own counts. Its ``settle`` function
+        adds those counts to the metrics.
+        """
         self._settlings.append(settle)
 
     def settle(self) -> None:
@@ -193,7 +206,10 @@ def _escaped(value: str) -> str:
 
 
 def _is_responsive(peer: MemberView) -> bool:
-    """True if a peer has sent a message recently. A hung peer stays connected."""
+    """True if a peer is connected, and has sent a message recently.
+
+    The connection alone is not enough, because a peer that hangs stays connected.
+    """
     age_s = peer.contact_age_s
     return peer.connected and age_s is not None and age_s < PEER_SILENT_S
 
@@ -206,7 +222,11 @@ def _lags(view: ClusterView, others: Iterable[MemberView]) -> dict[str, int]:
 
 
 def _with_errors(requests: Counts) -> Counts:
-    """Add a 5xx series of 0 for each path, so that Prometheus sees the first error."""
+    """Return the request counts, with a 5xx count of 0 for paths that have none.
+
+    Prometheus sees an increase only between two samples. Without the 0, it would miss a
+    path's first error.
+    """
     return {(method, route, "5xx"): 0 for method, route, _ in requests} | requests
 
 

@@ -25,7 +25,8 @@ class AuditRecord(Struct):
     request: str
     # The HTTP status if the request made a change, or else the error code.
     result: str
-    # The other fields of this record's log line, such as ``of_name``.
+    # The other fields of this record's log line. For example, ``of_name`` is the name
+    # of the service that the request was about.
     details: dict[str, str]
 
 

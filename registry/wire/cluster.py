@@ -23,10 +23,10 @@ Credential = Literal["certificate", "key"]
 SecuredBy = Literal["certificate", "key", ""]
 
 
-# These two enums repeat values of `cluster.status`, because the command line must not
-# import `cluster`.
+# The next two enums repeat some values that `cluster.status` defines. The command line
+# needs those values, but must not import the package `cluster`.
 class WaitingCode(StrEnum):
-    """The values of ``waiting_code`` on which some diagnosis depends."""
+    """The values of ``Cluster.waiting_code`` that the diagnostics treat specially."""
 
     FOUNDING = "founding"
     LEADER = "leader"
@@ -35,7 +35,7 @@ class WaitingCode(StrEnum):
 
 
 class TroubleCode(StrEnum):
-    """The values of ``trouble_codes`` on which some diagnosis depends."""
+    """The values in ``Member.trouble_codes`` that the diagnostics treat specially."""
 
     HELLO_REFUSED = "hello_refused"
     NOT_AUTHENTICATED = "not_authenticated"
@@ -45,7 +45,10 @@ class TroubleCode(StrEnum):
 
 
 class SnapshotSaved(Struct):
-    """The backup is recorded in this replica's metrics."""
+    """The response to `POST /snapshot/saved`, which confirms that a backup is stored.
+
+    The replica records that backup for its metrics.
+    """
 
     status: Literal["saved"]
 
@@ -70,19 +73,23 @@ class Ready(Struct):
 
 
 class Member(Struct):
-    """A member, as the replica that answers sees it.
+    """A member of the cluster, as the replica that answers sees it.
 
-    `trouble` says why it cannot be reached, or why a new connection would fail.
-    `trouble_codes` is the machine-readable form of `trouble`, and `certificate_problem`
-    is the part of `trouble` that says why a certificate is refused.
+    - `trouble` says why the member cannot be reached, or why a new connection would
+      fail. `trouble_codes` says the same in a machine-readable form.
+    - `certificate_problem` is the part of `trouble` that says why a certificate is
+      refused.
+    - `secured_by` says how the connection to the member is authenticated.
+    - `ip_address` is the address to which that connection leads.
+    - `greeted` is true if the member has contacted this replica since this replica
+      started.
+    - `sync_p99_ms` is the 99th percentile of the member's fsync times in the last 5
+      minutes.
+    - `same_tokens` is true if the member has the same tokens and permissions as this
+      replica.
 
-    `secured_by` is what authenticates the connection, and `ip_address` is where the
-    connection leads. `greeted` says whether the member has contacted this replica since
-    this replica started. `sync_p99_ms` is the 99th percentile of the member's fsync
-    times in the last 5 minutes. `same_tokens` says whether the member has the same
-    tokens and permissions as this replica. `same_tokens`, `version`, `sync_p99_ms` and
-    `degraded` are empty or null while the member is silent, or if it does not send
-    them.
+    `same_tokens`, `version`, `sync_p99_ms` and `degraded` come from the member. They
+    are empty or null while the member is silent, or if it does not send them.
     """
 
     node_id: Essential[str]
@@ -135,7 +142,8 @@ class KeyUsage(Struct, frozen=True, gc=False):
     max_keys: Essential[int]
     size_bytes: Essential[int]
     max_size_bytes: Essential[int]
-    # The number of sessions. An ended session counts until its lock-delay is over.
+    # The number of sessions. After a session has ended, its keys cannot be locked again
+    # for a while (Consul's "lock-delay"). The session still counts during that time.
     sessions: Essential[int]
     max_sessions: Essential[int]
     # Sessions without a TTL or a check.
@@ -143,12 +151,17 @@ class KeyUsage(Struct, frozen=True, gc=False):
 
 
 class LockUsage(Struct, frozen=True, gc=False):
-    """The numbers of locks and elections. Delayed locks count towards the limit."""
+    """The number of locks and elections, and their limit.
+
+    A lock is `delayed` while no client may take it, because its former holder may still
+    be working. Both `held` and `delayed` locks count towards `max_locks`.
+    """
 
     held: Essential[int]
     delayed: int
     max_locks: Essential[int]
-    # True while a restored cluster grants no lock.
+    # True just after the cluster was restored from a backup. During that time it grants
+    # no locks, because their former holders may still be working.
     all_delayed: bool
 
 
@@ -161,9 +174,11 @@ class ExpiringToken(Struct, frozen=True, gc=False):
 
 
 class TokenUsage(Struct, frozen=True):
-    """A summary of the cluster's tokens, and whether the tokens file allows them.
+    """A summary of the tokens that are stored in the cluster.
 
-    Only administrators get `first_expiring`. `needs_review` is true after a restore.
+    `allowed_by_file` is true if this replica's tokens file allows such tokens to be
+    used. `first_expiring` is sent only to administrators. `needs_review` is true after
+    the cluster was restored from a backup.
     """
 
     entries: int
@@ -209,24 +224,28 @@ class LastBackup(Struct, frozen=True, gc=False):
 class Cluster(Struct):
     """The cluster, as the replica that answers sees it.
 
-    `reasons` explains those codes in `degraded` that concern key files, tokens,
-    certificates or a lagging replica. `open` is true if clients on other machines need
-    neither a token nor a certificate. `raft_security` is the authentication that this
-    replica accepts from its peers. `client_address` is where the request came from.
-    Only the leader fills `partly_reachable`. `waiting_code` is the machine-readable
-    form of `waiting_for`. `outdated_peers` has the sorted ids of the voters that are
-    missing from this replica's SERVICE_REGISTRY_PEERS, or have an outdated address
-    there. `non_members` has the ids of the replicas that keep connecting, but are not
-    members.
+    - `reasons` explains some of the codes in `degraded`: those that concern key files,
+      tokens, certificates or a lagging replica.
+    - `open` is true if clients on other machines need neither a token nor a
+      certificate.
+    - `raft_security` has the kinds of authentication that this replica accepts from the
+      other replicas.
+    - `client_address` is the address that this request came from.
+    - `partly_reachable` is filled only by the leader.
+    - `waiting_code` is the machine-readable form of `waiting_for`.
+    - `outdated_peers` has the sorted ids of the voters that are missing from this
+      replica's SERVICE_REGISTRY_PEERS, or have an outdated address there.
+    - `non_members` has the ids of the replicas that keep connecting, but are not
+      members.
+    - `read_replicas` has the connected read replicas. They are not in `members`.
+    - `key_store` and `locks` are null until the replica has caught up.
 
-    `read_replicas` has the connected read replicas, which are not in `members`. A read
-    replica sets `is_read_replica`, names its `feeder`, always lists itself, and shows
-    the others as its feeder sees them. It needs no disk, so its `disk_free_bytes` is
-    2^53 - 1.
+    If a read replica answers, `is_read_replica` is true, and `feeder` is the member
+    from which it gets its changes. It always lists itself, and shows the other replicas
+    as its feeder sees them. It needs no disk, so its `disk_free_bytes` is 2^53 - 1.
 
-    `key_store` and `locks` are null until the replica has caught up. A token that may
-    not discover every service gets no `reasons`, `ip_address` or `locks`, and gets
-    `key_store` only if it may read a key.
+    A token that may not discover every service gets no `reasons`, `ip_address` or
+    `locks`. Such a token gets `key_store` only if it may read a key.
     """
 
     node_id: str
@@ -297,12 +316,14 @@ class Activity(Struct):
 
 
 class Access(Struct):
-    """The permissions of the client. With `admin`, it may do everything.
+    """The permissions of the client. If `admin` is true, it may do everything.
 
-    Each list has names, or prefixes that end in `*`. The entries are locks in `lock`,
-    datacenters in `link`, keys in `read_keys` and `write_keys`, and services in the
-    other lists. `page_writes` says why the console may not write at this address, and
-    is empty if it may.
+    Each list says what a permission applies to, as names or as prefixes that end in
+    `*`. `lock` lists locks, `link` lists datacenters, and `read_keys` and `write_keys`
+    list keys. The other lists name services.
+
+    `page_writes` says why the web console may not make changes when it is opened at
+    this address. It is empty if the console may make changes.
     """
 
     tokens: bool
@@ -321,14 +342,18 @@ class Access(Struct):
 
 
 class SnapshotAccess(Struct):
-    """Who can download snapshots, and which secrets the snapshots expose.
+    """Who can download snapshots, and which secrets those clients could see.
 
-    `readers` is `backup` (tokens with that permission), `discover` (also tokens that
-    may discover all services) or `anyone`.
+    `readers` says who can download them:
 
-    `exposed` names up to 10 services whose checks have headers, a body, a password or a
-    query. It is empty if the readers are `backup`. If the readers are `discover`,
-    snapshots lack the key-value store's keys, and `keys_left_out` counts those keys.
+    - `backup`: tokens with the permission `backup`.
+    - `discover`: those tokens, and also tokens that may discover all services.
+      Snapshots then lack the keys of the key-value store, and `keys_left_out` counts
+      those keys.
+    - `anyone`: every client.
+
+    `exposed` names up to 10 services whose checks may contain secrets, because they
+    have headers, a body, a password or a query. It is empty if `readers` is `backup`.
     """
 
     readers: SnapshotReaders
@@ -355,10 +380,12 @@ class RosterAfterAdding(Roster):
 
 
 class Upgrade(Struct):
-    """The state of a rolling upgrade. An unreachable member's schema is null.
+    """The state of a rolling upgrade.
 
-    ``agreed`` is false in a new cluster that has not reached all members yet.
-    ``read_replicas`` has the schema that each connected read replica understands.
+    `understood` has the schema that each member understands, or null if the member is
+    unreachable. `read_replicas` has the same for each connected read replica. `agreed`
+    is false while a new cluster has not agreed on a schema, because it has not reached
+    all its members yet.
     """
 
     written: Essential[int]

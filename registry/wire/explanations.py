@@ -89,8 +89,9 @@ class Plan(Struct):
     successes: int
     expected_status: int
     lenient: bool | UnsetType = UNSET
-    # A lenient check's second probe. It is in the field that is named after the probe's
-    # kind.
+    # A lenient check replaces a check that the registry cannot run, such as a script,
+    # with probes of the instance's ports. If it has a second probe, that probe is in
+    # `http`, `tcp` or `grpc`, depending on its kind.
     http: str | UnsetType = UNSET
     tcp: str | UnsetType = UNSET
     grpc: str | UnsetType = UNSET
@@ -112,7 +113,11 @@ class Probe(Struct):
 
 
 class Living(Explained, kw_only=True):
-    """A current registration. `check` is null if it has only named `checks`."""
+    """A registration that has not ended.
+
+    `check` describes its health check. It is null if all the registration's checks are
+    named ones, which are in `checks`.
+    """
 
     status: Essential[Status]
     service_name: Essential[str]
@@ -172,7 +177,10 @@ class SharedAddress(Struct):
 
 
 class Refusal(Struct, kw_only=True):
-    """A refused write, with the fields that could be read."""
+    """A write that the registry has refused.
+
+    `name`, `service_id` and `host` are present if they could be read from the request.
+    """
 
     at: Time
     peer: str | UnsetType = UNSET
@@ -190,8 +198,10 @@ class ClientTrouble(Struct, frozen=True, gc=False):
     code: TroubleCode
     # The client's address.
     client: str
-    # Depending on the code: the missing feature, the service of the ended registration,
-    # or the kind of request that was meant for another cluster.
+    # What the problem is about. For `not_offered`, it is the feature that the client
+    # tried to use. For `ended_by_other`, it is the service whose registration was
+    # ended. For `cluster_replaced`, it is the kind of request that was meant for
+    # another cluster.
     subject: str
     # ``service_id`` is the id that has ended or is unknown. ``owner`` is the address of
     # the client that registered that id.

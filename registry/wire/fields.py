@@ -55,8 +55,10 @@ _JSON_TYPES: dict[type, str] = {
 class Kind[Value]:
     """The type of a field: a validating function and its JSON Schema."""
 
-    # Takes the value that was sent, the field's name for errors, and a context. For a
-    # body, the context is the ``Reading``. The kinds in this file ignore it.
+    # The function that validates a value. Its arguments are the value that was sent,
+    # the field's name (for error messages), and a context. When a body is validated,
+    # the context is that body's ``Reading`` object. The kinds in this file do not use
+    # the context.
     check: Callable[[Any, str, Any], Value]
     schema: Schema
 

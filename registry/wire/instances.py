@@ -19,11 +19,12 @@ class Written(Struct):
 
 
 class HostWritten(Struct):
-    """How many of the host's instances were changed.
+    """The result of draining or undraining a host.
 
-    `none_healthy` names up to 100 of the host's services: those that have no healthy
-    instance in this registry. `none_healthy` is missing if the replica could not
-    determine those services in time.
+    `drained` or `undrained` is the number of instances that were changed.
+    `none_healthy` names those services of the host that now have no healthy instance in
+    this registry, up to 100 of them. It is missing if the replica could not determine
+    those services in time.
     """
 
     host: str
@@ -83,9 +84,10 @@ class Shown(Struct, kw_only=True):
 
 
 class Instance(Shown, kw_only=True):
-    """An instance.
+    """An instance in a list of instances.
 
-    `cause`, `since` and `drain` are present only if the request has a `status`.
+    `cause`, `since` and `drain` are present only if the request has the option
+    `status=`.
     """
 
     cause: str | UnsetType = UNSET
@@ -122,15 +124,20 @@ class RoutedInstance(OtherInstance, kw_only=True):
 
 
 class Routing(Struct):
-    """A service's policy and instances, for clients that pick by themselves.
+    """A service's policy and instances, for clients that pick instances themselves.
 
-    `policy` omits `breaker` and all defaults, and is null if it has no other fields.
-    For each address that is in slow start, `starting` has the milliseconds since that
-    address became available. `vacated` has each `[host, port]` at which a failover must
-    not call a remote instance. The top-level `breaker` has the policy's
-    `error_statuses` and `ignore_statuses`, unless they are the defaults.
-    `breaker_settings` has all changed fields of the policy's `breaker`. The policy's
-    `timeout_ms` and `explicit` are top-level fields, too.
+    `policy` has the policy's fields that differ from the defaults, and is null if there
+    are none. Some parts of the policy are in separate fields of this response:
+
+    - `breaker_settings` has all fields of the policy's `breaker` that differ from the
+      defaults. `policy` does not have `breaker`.
+    - `breaker` has just the breaker's `error_statuses` and `ignore_statuses`, unless
+      they are the defaults.
+    - `timeout_ms` and `explicit` are the policy's fields of those names.
+
+    `starting` has the addresses that are in slow start, each with the milliseconds
+    since it became available. `vacated` lists addresses as `[host, port]`. A failover
+    must not call an instance of another datacenter at one of those addresses.
     """
 
     service_name: str
@@ -164,8 +171,8 @@ class Registered(Explained, kw_only=True):
     registration's address.
     """
 
-    # No version sends these two fields, but they stay because generated clients have
-    # them.
+    # No version of the registry sends `breaker_cause` or `drain` here. The two fields
+    # stay because clients that were generated from the OpenAPI document have them.
     breaker_cause: str | UnsetType = UNSET
     drain: Drain | UnsetType = UNSET
 
@@ -180,11 +187,15 @@ class Registrations(Struct):
 
 
 class ServiceCounts(Struct):
-    """A service's instance counts, including stand-ins from `failed_over_to`.
+    """How many instances a service has.
 
-    `barred` counts registrations that are blocked from a name, because another token's
-    service had that name first. This service's name may also match another service if
-    letter case or a port suffix is ignored. `barred_by` is then that other service.
+    During a failover, the counts include the stand-ins from the datacenter
+    `failed_over_to`.
+
+    `barred` counts the registrations that are blocked: lookups of a name omit them,
+    because another token's service had that name first. Two services can share a name
+    if letter case or a port suffix is ignored. If this service's name matches another
+    service in that way, `barred_by` names the other service.
     """
 
     service_name: Essential[str]

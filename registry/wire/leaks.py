@@ -1,4 +1,8 @@
-"""The responses about what fills the shared limits, and about purging it."""
+"""The responses for finding and removing a leak.
+
+All clients share some limits, such as the number of keys. These responses show what is
+using up such a limit, and what a purge of those entries removes.
+"""
 
 from typing import Literal
 
@@ -14,7 +18,11 @@ PurgeKind = Literal[
 
 
 class Limits(Struct):
-    """The limits at one replica. `filler` is empty if the reader may not see it."""
+    """How full each shared limit is, at the replica that answers.
+
+    A limit's `filler` names what uses up that limit. It is empty if the client may not
+    see that name.
+    """
 
     limits: Essential[list[LimitUse]]
 
@@ -27,12 +35,16 @@ class Examples(Struct):
 
 
 class PurgePreview(Struct):
-    """What a purge with this `index` would remove: the `selected` entries.
+    """A preview of the entries that a purge would remove.
 
-    The entries in `in_use` also match, but are selected only with `force`. `unnumbered`
-    has those selected entries whose names have no number after the prefix. `services`
-    has the services that would lose an entry, and `called` has the ones among them that
-    have had a caller lately.
+    - `index` is the value to pass to the purge, so that it keeps entries that are newer
+      than this preview.
+    - `selected` has the entries that would be removed.
+    - `in_use` has the matching entries that are still in use. They are selected only
+      with `force`.
+    - `unnumbered` has the selected entries whose names have no number after the prefix.
+    - `services` has the services that would lose an entry.
+    - `called` has those of these services that have had a caller lately.
     """
 
     index: Essential[int]

@@ -6,29 +6,36 @@ from msgspec import Struct
 
 from registry.wire.reading import Essential
 
-# What kind of thing ``filler`` names. Empty if nothing is known to fill the limit.
+# A limit's ``filler`` is the name that uses up that limit. This says what kind of name
+# it is, such as a service's or a key's. Empty if no filler is known.
 FillerKind = Literal[
     "", "services", "machines", "policies", "keys", "sessions", "locks", "syncs",
     "address",
 ]  # fmt: skip
-# A name suggests a leak if it accounts for at least this share of the growth in a
-# limit's use. If the growth is not known, the name's share of the total use is compared
-# instead.
+# We suspect a leak if one name causes at least this share of the recent growth in a
+# limit's use. If that growth is not known, we suspect a leak if the name has at least
+# this share of the total use.
 LEAK_SHARE = 0.25
 
 
 class LimitUse(Struct, frozen=True, gc=False):
-    """How full one limit is. Because of a reserve, `used` can exceed `maximum`.
+    """How full one limit is, and what uses it up.
 
-    Once 80 % of the limit is used, `filler` says what fills it: a name, or a prefix
-    that ends with `*`. For sessions, `filler` is their `Name`, or else their node.
-    `filler` is never a token's name. `filler_share` is the filler's estimated share of
-    `used`.
+    `used` can exceed `maximum`, because a full limit still has a reserve for those who
+    use little of it.
 
-    For a limit on the replicated state, the filler is the name that dominates the
-    latest growth, or else the name that uses the most. `growth_share` is the filler's
-    share of that growth. For a limit of one replica, the filler is the name that uses
-    the most, and `growth_share` is null.
+    Once 80 % of the limit is used, `filler` names its main user: a name, or a prefix
+    that ends with `*`. For sessions, it is their `Name`, or else their node. It is
+    never a token's name. `filler_share` estimates how much of `used` belongs to the
+    filler.
+
+    How the filler is chosen depends on the limit:
+
+    - If the limit applies to the replicated state, the filler is the name that caused
+      most of the latest growth, or else the name that uses the most. `growth_share` is
+      the filler's share of that growth.
+    - If the limit applies to one replica, the filler is the name that uses the most,
+      and `growth_share` is null.
     """
 
     limit: Essential[str]
@@ -41,6 +48,10 @@ class LimitUse(Struct, frozen=True, gc=False):
 
     @property
     def looks_like_leak(self) -> bool:
-        """True if ``filler`` has a large enough share to suggest a leak."""
+        """True if ``filler`` uses so much of the limit that it may be a leak.
+
+        This compares LEAK_SHARE with the filler's share of the recent growth, or with
+        its share of the total use if the growth is not known.
+        """
         share = self.filler_share if self.growth_share is None else self.growth_share
         return share >= LEAK_SHARE

@@ -9,10 +9,13 @@ from registry.wire.reading import Essential
 
 
 class Lock(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One lock. While it is delayed, the holder's fields describe the former holder.
+    """One lock.
 
-    `client` is the name of the holder's token. In an election, the reader sees that
-    name only if it may discover a service of that name, or may register the election's
+    A lock is `delayed` while no client may take it, because its former holder may still
+    be working. The fields about the holder then describe that former holder.
+
+    `client` is the name of the holder's token. If the lock is an election, you see that
+    name only if you may discover a service of that name, or may register the election's
     service. Otherwise `client` is `another client`.
     """
 
@@ -24,11 +27,11 @@ class Lock(Struct, frozen=True, kw_only=True, omit_defaults=True):
     holder: str | None = None
     client: str | None = None
     ttl_seconds: float | None = None
-    # The time since the grant, by wall clocks.
+    # The time since the holder got the lock. It is calculated from wall clock times.
     age_seconds: float | None = None
     # Only in an election: the registration that leads.
     service_id: str | None = None
-    # Why the last grant ended. Set only while the lock is delayed.
+    # Why the former holder lost the lock. Set only while `state` is `delayed`.
     reason: LockEnd | None = None
 
 
@@ -36,6 +39,7 @@ class LockList(Struct, kw_only=True, omit_defaults=True):
     """The locks that are held or delayed, by name."""
 
     locks: Essential[list[Lock]]
-    # True while a restored cluster grants no lock.
+    # True just after the cluster was restored from a backup. During that time it grants
+    # no locks, because their former holders may still be working.
     all_delayed: bool
     next: str | None = None

@@ -10,7 +10,11 @@ MAX_TOKEN_CHARS = 8_000
 
 
 class LoginIssuer(Struct, frozen=True):
-    """An OpenID provider, and the public client that the registry has there."""
+    """An OpenID provider at which people can log in.
+
+    `client_id` is the id under which the provider knows the registry. That is a public
+    OAuth client, which means that it has no secret.
+    """
 
     name: Essential[str]
     url: Essential[str]
@@ -20,7 +24,11 @@ class LoginIssuer(Struct, frozen=True):
 
 
 class LoginOptions(Struct):
-    """Where people can log in. `cluster` distinguishes clusters at one address."""
+    """The OpenID providers at which people can log in.
+
+    `cluster` identifies this cluster. With it, a client can notice that a different
+    cluster now answers at the address for which it has saved a login.
+    """
 
     cluster: str
     issuers: Essential[list[LoginIssuer]]

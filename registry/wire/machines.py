@@ -28,9 +28,10 @@ class Usage(Struct):
 
 
 class MachineSummary(Struct):
-    """A machine. `services` are those that its checks and its maintenance cover.
+    """A machine and its status.
 
-    `taken_off` counts the instances that are unlisted because of this machine.
+    `services` names the services to which the machine's checks and its maintenance
+    apply. `taken_off` counts the instances that are not listed because of this machine.
     """
 
     name: str
@@ -90,7 +91,12 @@ class MachineWithInstances(Machine):
 
 
 class MachineWritten(Struct):
-    """How many instances a maintenance covers, or how many records were removed."""
+    """The result of a change to a machine.
+
+    When a maintenance begins, `instances` is the number of instances that it covers.
+    When maintenances are ended, `ended` counts them. When the machine's records are
+    removed, `removed` counts them.
+    """
 
     name: Essential[str]
     instances: int | UnsetType = UNSET
@@ -99,9 +105,11 @@ class MachineWritten(Struct):
 
 
 class FailingHost(Struct):
-    """A host, with the numbers of its failing and of its lost instances.
+    """A host that has failing or lost instances, and their numbers.
 
-    `lost_services` and `lost_zones` each have at most the first 50 names.
+    An instance is lost if it has crashed or expired in the last hour. `lost_services`
+    and `lost_zones` name the services and the zones of the lost instances, at most the
+    first 50 of each.
     """
 
     name: str
@@ -121,7 +129,11 @@ class FailureSummary(Struct):
 
 
 class Failures(Struct):
-    """Instances that are unhealthy or ejected, or were lost in the last hour."""
+    """The failures of instances, grouped by host.
+
+    They include the instances that are unhealthy or ejected now, and those that have
+    crashed or expired in the last hour.
+    """
 
     total: int
     hosts: list[FailingHost]

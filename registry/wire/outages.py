@@ -32,9 +32,13 @@ class DownService(Struct):
 
     service_name: Essential[str]
     since: Essential[Time]
-    # A coarser form of `problem`. It is "failing" if the problem is `calls_fail`.
-    # Otherwise it is the reason of the service's outage record. Without such a record,
-    # it is "missed" for `unrouted`, and "ended" for any other problem.
+    # Why the service is down. This is less detailed than `problem`. It is:
+    #
+    # - "failing" if `problem` is `calls_fail`;
+    # - otherwise the reason that was recorded for the service's outage, if there is
+    #   one;
+    # - otherwise "missed" if `problem` is `unrouted`, and "ended" for any other
+    #   problem.
     reason: Essential[Reason]
     cause: str
     cause_kind: CauseKind
@@ -73,7 +77,11 @@ class OutageList(Struct):
         return [one.service_name for one in self.down]
 
     def only(self, is_wanted: Callable[[str], bool]) -> OutageList:
-        """Filter by name. Services that the response left out are still counted."""
+        """Return this list with only the services whose names pass ``is_wanted``.
+
+        If the response was too long to name all services, the unnamed ones cannot be
+        filtered. They stay in the counts.
+        """
         down = [one for one in self.down if is_wanted(one.service_name)]
         unknown = [n for n in self.unknown_names if is_wanted(n.service_name)]
         return OutageList(
@@ -101,9 +109,13 @@ class ServiceCallers(Struct):
     """A service's callers, and the services that it calls.
 
     `has_more` is true if the list of callers may be incomplete because of a limit.
-    `policy_failover` is the service that currently gets this service's ordinary calls,
-    because of the policy. `notes` are for people, and mention Eureka and DNS only if
-    some callers use those protocols.
+
+    If the policy currently fails over to another service, `policy_failover` names that
+    service. It gets this service's ordinary calls: those that no route's `match`
+    selects.
+
+    `notes` are remarks for people. They mention Eureka or DNS only if some callers use
+    that protocol.
     """
 
     service_name: str
@@ -143,11 +155,14 @@ class Edges(Struct):
 
 
 class Dismissed(Struct):
-    """A service whose problems were dismissed. `health` is its state afterwards.
+    """The result of dismissing a service's problems.
 
-    If the service had no leader, the registry stops expecting a leader until an
-    instance becomes the leader again. A service that lists instances may still have
-    other problems.
+    `health` is the service's state afterwards. A service that lists instances may still
+    have other problems.
+
+    One problem that can be dismissed is that none of the service's instances is its
+    leader. The registry then stops expecting a leader, until an instance becomes the
+    leader again.
     """
 
     service_name: str

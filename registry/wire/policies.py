@@ -21,11 +21,14 @@ class PolicyHeader(Struct):
 
 
 class OwnPolicy(Struct):
-    """A `policy` with default values omitted, and its `etag` for `If-Match`.
+    """The policy that is set for a service, without the default values.
 
-    If its last route is the split of a release, `release` has the released version.
-    `applied` is the default route (the one without a `match`) that `registry apply`
-    last accepted, in the form of a policy. It is absent if no such route is recorded.
+    - `etag` can be sent as `If-Match` when you change the policy.
+    - `release` is the version that is being released, if the policy's last route splits
+      the calls for a canary release.
+    - `applied` is the default route (the route without a `match`) that `registry apply`
+      last accepted. It has the form of a policy with just that route, and is absent if
+      no such route is recorded.
     """
 
     service_name: Essential[str]
@@ -36,10 +39,10 @@ class OwnPolicy(Struct):
 
 
 class OwnPolicies(Struct):
-    """The policies of the services that the client may discover, by name.
+    """The policies of the services that the client may discover, by service name.
 
-    `records_applied` is true once the cluster can record the routes that `registry
-    apply` has accepted.
+    `records_applied` is true once the cluster is able to remember which routes
+    `registry apply` has accepted. Such a route is in a policy's field `applied`.
     """
 
     policies: Essential[list[OwnPolicy]]
@@ -48,20 +51,28 @@ class OwnPolicies(Struct):
 
 
 class AppliedRoute(Struct):
-    """The route that `registry apply` recorded. `applied` wraps it in a policy."""
+    """The default route that `registry apply` has recorded for a service.
+
+    `applied` has the form of a policy with just that route.
+    """
 
     applied: Essential[dict[str, Any]]
 
 
 class ChangeOfPolicy(Struct):
-    """One change, and the resulting `policy`. A null policy means the defaults.
+    """One change in the history of a policy.
 
-    `by` is the name of a token or an address, or empty if it is not known. The reader
-    sees the real name only if it may discover a service of that name, or may set the
-    policy. Otherwise `by` is `another client`. `is_automatic` means that the leader has
-    adapted the split of a release. For an undo, `restores` is the position of the
-    policy that was restored. The oldest item in the list is the state before the other
-    changes. If that state is the defaults, its `position` may be 0, and `at` null.
+    - `policy` is the policy after the change. Null means that the defaults apply.
+    - `by` says who made the change: a token's name or an address. It is empty if that
+      is not known. You see the real name only if you may discover a service of that
+      name, or may set the policy. Otherwise `by` is `another client`.
+    - `is_automatic` is true if the cluster's leader made the change, to adjust the
+      traffic split of a canary release.
+    - `restores` is set for an undo. It is the `position` of the policy that was
+      restored.
+
+    The oldest item of a history shows the policy as it was before the other changes. If
+    the defaults applied then, its `position` may be 0, and its `at` null.
     """
 
     position: Essential[int]
@@ -97,11 +108,11 @@ class VersionShare(Struct):
 
 
 class RoutePreview(Struct):
-    """Where the calls of one route go, for callers without a zone or a filter.
+    """Where the calls of one route would go, if the caller has no zone or filter.
 
-    If the route finds no instance, either its calls go to the service named in
-    `failover`, or `fails` is true. The `versions` are those of this service, in any
-    datacenter.
+    `versions` shows how the calls are divided among this service's versions, including
+    versions that run in other datacenters. If the route finds no instance, then either
+    its calls go to the service named in `failover`, or `fails` is true.
     """
 
     match: Essential[dict[str, str]]

@@ -112,9 +112,10 @@ def _fields(
 
 
 def _choices(shape: inspect.Type) -> dict[type, inspect.Type]:
-    """Map each JSON type to the matching alternative of a union.
+    """Return the types that a field allows, by the Python type of their JSON value.
 
-    ``object`` stands for any type.
+    For example, ``list[int] | None`` has one entry for ``list``, and one for the type
+    of None. The key ``object`` means that the field allows any value.
     """
     if id(shape) not in _choices_by_id:
         _choices_by_id[id(shape)] = _find_choices(shape)

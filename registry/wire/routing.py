@@ -59,13 +59,16 @@ class PickedInstance(Struct, kw_only=True):
 
 
 class Candidate(Struct, kw_only=True):
-    """An instance, and why it could not have been picked.
+    """An instance that was considered for a pick.
 
-    `reason` is the instance's status, its breaker's state, `subset`, `filter`, `zone`,
-    `weight`, `excluded` or `skipped`. For an instance of another datacenter it may also
-    be `held_back` (its version is retired there), `remote` (the call is for the
-    service's leader, and such calls stay in this datacenter) or `shared_address` (the
-    service uses the same address in this datacenter).
+    If the instance could not be picked, `reason` says why. It is the instance's status,
+    its breaker's state, or one of `subset`, `filter`, `zone`, `weight`, `excluded` and
+    `skipped`. An instance of another datacenter can have three more reasons:
+
+    - `held_back`: its version is retired in that datacenter.
+    - `remote`: the call is for the service's leader, and such calls stay in this
+      datacenter.
+    - `shared_address`: the service uses the same address in this datacenter.
     """
 
     service_id: str

@@ -49,12 +49,19 @@ class ProblemCode(StrEnum):
 
 
 class Caller(Struct, omit_defaults=True):
-    """A client that has looked a service up.
+    """A client that has looked up a service.
 
-    `named_by` says where the caller's name comes from: `itself`, `token`, `service`
-    (the only other service at its address) or `address`. `ways` has `read`, `watch`,
-    `pick` or `dns`. `dismissed` means that the lookups have stopped, and that an
-    operator has dismissed the outage of the called service or of the caller.
+    `named_by` says where the caller's `name` comes from:
+
+    - `itself`: the caller has sent its name.
+    - `token`: it is the name of the caller's token.
+    - `service`: it is the name of the only other service at the caller's address.
+    - `address`: it is just the caller's address.
+
+    `ways` says how the caller looks up the service: `read`, `watch`, `pick` or `dns`.
+
+    `dismissed` is true if the lookups have stopped, and an operator has dismissed an
+    outage: either that of the called service, or that of the caller.
     """
 
     name: Essential[str]
@@ -109,14 +116,22 @@ class Slowness(Struct, frozen=True):
 
 
 class LikelyCause(Struct):
-    """The service that probably makes this one fail or slow, judged by reported calls.
+    """The service that probably makes this service fail, or makes it slow.
 
-    `chain` is the path of calls from a direct dependency of this service to
-    `service_name`. `change` says what changed in `service_name` just before the
-    problem, and may be empty. Services that the client may not discover are left out,
-    so `service_name` may be empty, too. The cause can also be a caller: `version` is
-    set if that version of `service_name` sends requests that fail, while the requests
-    of other callers succeed. In that case `service_name` may be this service itself.
+    The registry infers this from the reported calls.
+
+    - `service_name` is the suspected service.
+    - `chain` is the path of calls that leads there. It begins with a service that this
+      service calls directly.
+    - `change` says what changed in the suspected service just before the problem began.
+      It may be empty.
+
+    Services that the client may not discover are left out, so `service_name` may be
+    empty.
+
+    The suspect can also be a caller of this service. If the requests from one version
+    of a caller fail, while those of other callers succeed, `version` names that
+    version. In that case `service_name` may be this service itself.
     """
 
     service_name: Essential[str]
@@ -127,18 +142,24 @@ class LikelyCause(Struct):
 
 
 class ServiceHealth(Struct, omit_defaults=True):
-    """The state of a service. If it is down, the first of its `problems` says why.
+    """The state of a service.
 
-    `summary` describes the instance counts in words. If the service has problems,
-    `callers` has its first ten callers. If calls to it fail, `callers` has the callers
-    with the most errors instead. `runbook_url` repeats `runbook` if that is an http or
-    https URL. `notes` mention anything that is ignored. While the policy sends the
-    calls to a failover service, `notes` also name that service. `failed_over_to` is the
-    datacenter whose instances the service lists; `listed` does not count those
-    instances. `retired` counts the `listed` instances whose version is rolled back or
-    retired; they do not count towards `expected`. `slow` does not change `health`. A
-    call is overdue after `overdue_ms`, if that is known. While no call succeeds,
-    `overdue_calls` is the approximate number of overdue calls that are still waiting.
+    - `problems` has the service's problems. If the service is down, the first one says
+      why.
+    - `summary` describes the instance counts in words.
+    - `callers` has the first ten callers, if the service has problems. If calls to the
+      service fail, it has the callers with the most errors instead.
+    - `runbook_url` repeats `runbook` if that is an http or https URL.
+    - `notes` mention anything that is ignored. While the policy sends the calls to a
+      failover service, they also name that service.
+    - `failed_over_to` is the datacenter whose instances the service lists during a
+      failover. `listed` does not count those instances.
+    - `retired` counts the `listed` instances whose version is rolled back or retired.
+      They do not count towards `expected`.
+    - `slow` is set if the service is slow. That does not change `health`.
+    - `overdue_ms` is the time after which a call counts as overdue, if that is known.
+    - `overdue_calls` is roughly how many overdue calls are still waiting. It is set
+      while no call succeeds.
     """
 
     service_name: Essential[str]
@@ -240,7 +261,11 @@ class HealthList(Struct):
         return self.counts.get(health, 0)
 
     def only(self, is_wanted: Callable[[str], bool]) -> HealthList:
-        """Filter by name. Services that the response left out are still counted."""
+        """Return this list with only the services whose names pass ``is_wanted``.
+
+        If the response was too long to name all services, the unnamed ones cannot be
+        filtered. They stay in the counts.
+        """
         counts, kept = dict(self.counts), []
         for one in self.services:
             if is_wanted(one.service_name):

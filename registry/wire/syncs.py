@@ -47,16 +47,20 @@ class Sync(Struct):
     order: int | UnsetType = UNSET
 
 
-# The digest of a link's copy covers all these fields. So if you add a field, links will
-# rewrite every copy that has the new field.
+# A link includes all fields of this struct in the digest by which it detects that a
+# copy has changed. So if you add a field, the digests change, and links will rewrite
+# every copy that has the new field.
 class ExportedInstance(Struct):
-    """An instance. `registration` is like the body of `POST /register`, without checks.
+    """An instance, as a link from another datacenter reads it.
 
-    `trouble` says why the instance is not listed, and is empty if it is listed.
-    `annotations` hold the data that is returned to clients of Consul's and Eureka's
-    APIs. If the instance has the tag `leader`, `elected` says whether an election has
-    added that tag. `held_back` means that the instance's version is rolled back or
-    retired.
+    - `registration` is like the body of `POST /register`, but has no checks.
+    - `trouble` says why the instance is not listed. It is empty if the instance is
+      listed.
+    - `annotations` hold the data that is returned to clients of Consul's and Eureka's
+      APIs.
+    - `elected` is for an instance with the tag `leader`. It is true if an election has
+      added that tag.
+    - `held_back` is true if the instance's version is rolled back or retired.
     """
 
     service_id: Essential[str]
@@ -64,7 +68,7 @@ class ExportedInstance(Struct):
     status: Essential[Status]
     trouble: Essential[str]
     annotations: Essential[dict[str, str]]
-    # Replicas of 0.4.0 send neither of these two fields.
+    # Replicas of version 0.4.0 send neither `elected` nor `held_back`.
     elected: bool | UnsetType = UNSET
     held_back: bool | UnsetType = UNSET
 
@@ -79,12 +83,15 @@ class ExportedAddress(Struct):
 
 
 class Export(Struct):
-    """One part ("page") of the list of addresses.
+    """One page of the addresses that a link reads from this datacenter.
 
-    Send its `cursor` to get the next page. `first` means that the whole list starts
-    over. `rewound` means that the cluster has lost changes that the reader had already
-    received. Once a page is `complete`, the reader has everything. `denied` has each
-    requested pattern for which the token may not discover any matching service.
+    - `cursor` is what the client sends to get the next page.
+    - `first` is true if the whole list starts over with this page.
+    - `rewound` is true if this cluster has lost changes that the client had already
+      received.
+    - `complete` is true if the client has everything once it has read this page.
+    - `denied` has the requested patterns for which the token may not discover any
+      matching service.
     """
 
     cluster_id: Essential[str]
@@ -105,13 +112,19 @@ class Syncs(Struct):
 
 
 class SyncTerm(Struct):
-    """The term in which this process writes, or 0 if another process holds the sync.
+    """The response to a sync's report. It says whether this process may write.
 
-    `checksum` is the sum, over the sync's copies, of the CRC-32 of `SERVICE_ID DIGEST`.
-    Like the list of copies, the checksum leaves out services that the client may not
-    register. If any are left out, `problems` says so. If `keeps_machines` is false, the
-    replica ignores the `machine` of a copy. `names_checksum` changes with the sync's
-    reserved names; it is null while the cluster cannot reserve names.
+    Only one process at a time holds a sync.
+
+    - `term` is the number that this process must send with its writes. It is 0 if
+      another process holds the sync.
+    - `checksum` lets the process notice that the copies have changed. It is the sum of
+      the CRC-32 of `SERVICE_ID DIGEST` over the sync's copies. Like the list of copies,
+      it leaves out services that the client may not register. If any are left out,
+      `problems` says so.
+    - `keeps_machines` is false if the replica ignores the field `machine` of a copy.
+    - `names_checksum` changes when the sync's reserved names change. It is null while
+      the cluster cannot reserve names.
     """
 
     term: Essential[int]
@@ -153,10 +166,10 @@ class SyncRemoved(Struct):
 
 
 class Copy(Struct, frozen=True, gc=False):
-    """A registration that a sync keeps.
+    """A registration that a sync maintains on behalf of an instance.
 
-    The field `leader` is for a link's copy that has the tag `leader`. It holds that
-    copy's `registration`, `status` and `annotations`.
+    `leader` is present if the copy comes from a link and has the tag `leader`. It holds
+    that copy's `registration`, `status` and `annotations`.
     """
 
     service_id: Essential[str]
@@ -165,8 +178,8 @@ class Copy(Struct, frozen=True, gc=False):
     port: Essential[int]
     origin: Essential[str]
     digest: Essential[str]
-    # Replicas of 0.3.0 send neither of these two fields. They then stay UNSET, because
-    # empty values would be mistaken for real ones.
+    # Replicas of version 0.3.0 send neither `trouble` nor `machine`. These fields then
+    # stay UNSET, because an empty value would be mistaken for a real one.
     trouble: Annotated[str | UnsetType, if_missing(UNSET)]
     machine: Annotated[tuple[str, ...] | UnsetType, if_missing(UNSET)]
     waiting: bool
@@ -183,8 +196,9 @@ class Copies(Struct):
 class CopyRemark(Struct):
     """The registry's remark about a copy that is refused, `waiting` or has warnings.
 
-    A `waiting` copy is stored, but not listed while its instance has its own
-    registration. Any other copy whose remark has a `code` was refused.
+    `waiting` is true if the instance has also registered itself. The registry stores
+    the copy, but does not list it while the instance's own registration exists. If
+    `waiting` is not true and the remark has a `code`, the copy was refused.
     """
 
     service_id: Essential[str]

@@ -1,4 +1,8 @@
-"""Times in responses. They are strings, so that a command prints what it received."""
+"""Times in responses.
+
+A time stays a string after decoding, so that a command prints it exactly as the replica
+has sent it.
+"""
 
 from datetime import UTC, datetime
 from functools import lru_cache

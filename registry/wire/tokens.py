@@ -1,7 +1,7 @@
-"""The responses about tokens. None of them holds a digest.
+"""The responses about tokens. None of them contains the hash of a token's secret.
 
-The request bodies have the fields of a ``TokenEntry``, and those that
-`registry/protocols/native/messages/tokens.py` adds.
+The request bodies are not defined here. They have the fields of a ``TokenEntry``, plus
+the fields that `registry/protocols/native/messages/tokens.py` adds.
 """
 
 from typing import Literal
@@ -20,10 +20,10 @@ Fate = Literal["imported", "present", "differs", "removed", "refused"]
 
 
 class Token(Struct, kw_only=True, omit_defaults=True):
-    """A token entry.
+    """A token entry: a name, its permissions, and how its holder logs in.
 
-    If the entry has a certificate or accounts, they identify the token's holder.
-    Otherwise a secret does.
+    If the entry names a `certificate`, or accounts such as a `service_account`, the
+    holder logs in with those. Otherwise the holder logs in with a secret.
     """
 
     name: Essential[str]
@@ -93,8 +93,8 @@ class TokenWritten(TokensConfirmed, kw_only=True, omit_defaults=True):
     tokens: Essential[list[Token]]
     # The number of entries that this request has removed.
     removed: int
-    # Set after a removal. It names some of the cluster's other tokens with which the
-    # removed accounts can still log in.
+    # Set after a removal. The accounts of the removed entries may also match other
+    # tokens of the cluster, and can then still log in. This names some of those tokens.
     also_admitted_as: list[str] = []
     # The new secret. No later response includes it.
     secret: str | None = None

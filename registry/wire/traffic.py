@@ -21,13 +21,15 @@ Protocol = Literal["consul", "eureka", "dns"]
 
 
 class Traffic(Struct, frozen=True):
-    """The reported calls of the last minute.
+    """Traffic metrics, calculated from the reported calls of the last minute.
 
-    The latencies are null if no report had a latency. `given_up_ratio` is the share of
-    calls that their callers gave up. Those calls do not count as errors.
-    `commonest_error` says how most bad calls ended: with a status such as `500` or
-    `5xx`, or as `refused`, `timeout`, `reset`, `hung` or `no_instance`. It is empty if
-    there were no bad calls. For a single version or instance, it is always empty.
+    - The latencies are null if no report had a latency.
+    - `given_up_ratio` is the share of the calls that their callers abandoned. Those
+      calls do not count as errors.
+    - `commonest_error` is the most frequent way in which bad calls ended. It is a
+      status such as `500` or `5xx`, or one of `refused`, `timeout`, `reset`, `hung` and
+      `no_instance`. It is empty if there were no bad calls, and always empty in the
+      metrics of a single version or instance.
     """
 
     calls_per_second: Essential[float]
@@ -69,25 +71,28 @@ class VersionVerdict(StrEnum):
 
 
 class VersionTraffic(Struct):
-    """One version of a service.
+    """The traffic of one version of a service, and the verdict about that version.
 
-    An empty `version` stands for the instances without a version. `share_pct` is the
-    version's real share of the ordinary calls: those that no route's `match` selects.
-    `has_only_matched_calls` means that this share is 0, but a route with a `match`
-    leads to the version.
+    An empty `version` stands for the instances without a version.
 
-    `traffic` covers the last minute. The verdict is based on `calls`, `errors` and
-    `p95_ms`. These three cover the last `period_seconds`, which is the time since the
-    version's release began, or about ten minutes. `calls` also includes the calls
-    counted in `given_up` and `client_errors` (4xx). `compared` names what the verdict
-    is based on, and `not_compared` names what could not be compared.
+    `share_pct` is the share of the ordinary calls that the version really gets. A call
+    is ordinary if no route's `match` selects it. `has_only_matched_calls` is true if
+    that share is 0, but a route with a `match` leads to the version.
+
+    `traffic` covers the last minute. The verdict is instead based on `calls`, `errors`
+    and `p95_ms`, which cover the last `period_seconds`. That is the time since the
+    version's release began, or about ten minutes. `calls` includes the calls in
+    `given_up` and in `client_errors` (4xx). `compared` names the measurements that the
+    verdict is based on, and `not_compared` names those that could not be compared.
 
     During a failover, `remote` counts the `instances` that are in the other datacenter.
     Those instances never count as `listed`.
 
-    `cut_off` counts open and half-open breakers, and `on_trial` only half-open ones.
-    `unhealthy` counts failing instances. These three counts are 0 if there is no
-    canary.
+    Three counts are 0 unless the service has a canary:
+
+    - `cut_off` counts the instances whose breakers are open or half-open.
+    - `on_trial` counts just those whose breakers are half-open.
+    - `unhealthy` counts the failing instances.
     """
 
     version: Essential[str]
@@ -130,18 +135,22 @@ class Canary(Struct):
 
     @property
     def step(self) -> tuple[object, ...]:
-        """A value that identifies the release's current step.
+        """A value that identifies the current step of the release.
 
-        It stays the same if the leader adapts the split.
+        The cluster's leader may adjust the policy's traffic split during a step. That
+        does not change this value.
         """
         return self.version, self.phase, self.pct, self.since
 
 
 class CallerWithoutPolicies(Struct):
-    """A caller that ignores splits, and spreads its calls by instance count.
+    """A caller whose protocol does not follow policies.
 
-    A caller that `fetches_everything`, as Eureka's clients do, might not call this
-    service at all.
+    Such a caller ignores traffic splits, so a version gets its calls in proportion to
+    the version's number of instances.
+
+    `fetches_everything` is true if the caller fetches all services, as Eureka's clients
+    do. It might then not call this service at all.
     """
 
     name: Essential[str]
@@ -152,12 +161,15 @@ class CallerWithoutPolicies(Struct):
 class ServiceTraffic(Struct):
     """A service's calls across the whole cluster, by version and by instance.
 
-    The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
-    a change of the canary. `callers_without_policies` has the first few callers that
-    ignore policies; it has only callers that the token may discover. `unlisted` maps
-    each unlisted version to the number of its instances that are not listed. Some
-    instances of those versions may stay listed because the service, a tag or a route
-    needs them. `spared_for` then names what needs them.
+    - `instances` has the instances with the most errors first.
+    - `policy_etag` is the value to send as `If-Match` when you change the canary.
+    - `callers_without_policies` has the first few callers that ignore policies. It has
+      only callers that the token may discover.
+    - `unlisted` has the versions that were taken off the list, as `registry canary
+      --unlist` does. It maps each of them to the number of its instances that are not
+      listed.
+    - `spared_for` is set if some instances of those versions stay listed because they
+      are needed. It names what needs them: the service, a tag or a route.
     """
 
     service_name: Essential[str]

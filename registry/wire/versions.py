@@ -1,7 +1,7 @@
-"""Decides whether a message may mention older versions, or advise finalizing.
+"""Helps error messages and advice to mention upgrades only where they matter.
 
-A message may do so only if the cluster has an older replica, or waits for `upgrade
-finalize`.
+A message may mention older versions, or advise finalizing an upgrade, only if the
+cluster has an older replica, or is waiting for `registry upgrade finalize`.
 """
 
 from registry.errors import MembersUnknown, NotReplicated, UpgradePending

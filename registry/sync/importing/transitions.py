@@ -1,15 +1,19 @@
-"""The states of an imported instance, and each mirror's transition table. No I/O.
+"""The states of an imported instance, and the rules for changing them. No I/O.
+
+A *mirror* (`mirror.py`) is the part of an import that keeps a copy of each instance of
+the source. Each kind of mirror has its own transition table here.
 
 1. An instance begins as NEW. It begins as COPIED instead if a former run has copied it,
-   and the source no longer lists it. LEFT is the last state: the mirror forgets the
-   instance.
-2. A mirror (`mirror.py`) never sets a state directly. It names what has happened (a
-   trigger), and its table gives the next state.
-3. A mirror asks its table whether it may copy an instance, or end its copy.
-4. A trigger is a fact, such as a write that has succeeded. So it takes effect even if
-   the trigger's row in the table does not list the current state. Raising an error
-   instead would crash the import, and all copies would expire. A test compares the rows
-   with the transitions that the mirrors really make.
+   and the source no longer lists it. LEFT is the last state: the mirror then forgets
+   the instance.
+2. A mirror never sets a state directly. It names what has happened (a *trigger*), and
+   looks up the next state in its table.
+3. A mirror also uses its table to decide whether it may copy an instance, or end the
+   instance's copy.
+4. A trigger is something that has already happened, such as a successful write. So the
+   state changes even if the table does not expect that trigger in the current state.
+   Raising an error instead would crash the import, and all copies would expire. A test
+   compares the tables with the transitions that the mirrors really make.
 """
 
 from collections.abc import Mapping
@@ -23,9 +27,11 @@ class State(StrEnum):
     # The instance will be copied at the next comparison. This state is never reported.
     NEW = "new"
     COPIED = "copied"
-    # This registry had the instance before the run.
+    # This registry already had the instance before this run of the import began.
     KNOWN = "known"
-    # The copy was refused, lost or hidden. The command then exits with 1.
+    # The instance could not be copied: this registry refused the copy, or the copy
+    # disappeared, or another registration is listed in its place. If an instance is in
+    # this state, `registry import` exits with status 1.
     REFUSED = "refused"
     # The service has moved to this registry, and keeps the instance alive itself.
     MOVED = "moved"
@@ -36,7 +42,10 @@ class State(StrEnum):
 
 
 class Trigger(Enum):
-    """Something that a mirror has done with an instance, or found out about it."""
+    """An event that changes the state of an imported instance.
+
+    It is something that the import has done with the instance, or found out about it.
+    """
 
     # The import has made, replaced or revived the copy, or has renewed a copy that was
     # in the state REFUSED.
@@ -45,17 +54,20 @@ class Trigger(Enum):
     FOUND_HERE = auto()
     # A request about the instance was refused.
     REJECTED = auto()
-    # The copy was accepted but is missing, usually because other copies have ended it.
+    # This registry accepted the copy, but no longer has it. Usually the registration of
+    # another copy has replaced it.
     LOST = auto()
     # Another id at the same address is listed in place of the copy.
     HIDDEN = auto()
     # The hidden copy is listed again.
     UNHIDDEN = auto()
-    # The service itself has registered here, or has reported a check of its copy.
+    # The service has taken over from the import. It has registered at this registry
+    # itself, or has sent the result of one of the copy's checks.
     TAKEN_OVER = auto()
     # The copy was ended on purpose, for example by a deregistration.
     ENDED_HERE = auto()
-    # The instance is missing here after its move, but the source still lists it.
+    # The instance had moved to this registry, and has now disappeared from it. The
+    # source still lists the instance.
     MISSING_HERE = auto()
     # The instance had gone missing from this registry, and is now listed here again.
     BACK_HERE = auto()
@@ -84,11 +96,13 @@ _RELEASED = (_S.MOVED, _S.ENDED)
 # The transitions for imports from Eureka and Consul.
 MARKED_TRANSITIONS: Transitions = {
     Trigger.WRITTEN: ImportTransition(_MANAGED, _S.COPIED),
-    # An instance that was found here is reported as "known", but then treated like any
-    # other copy.
+    # If this registry already has a copy of the instance, the import reports it to the
+    # user as "known". From then on, it treats that copy like one that it made itself,
+    # so the state becomes COPIED.
     Trigger.FOUND_HERE: ImportTransition((_S.NEW,), _S.COPIED),
-    # A new copy may reach a _RELEASED state before it is read back. So REJECTED and
-    # LOST can also occur in those states.
+    # After writing a new copy, the import reads it back to confirm it. By then, the
+    # instance may already be MOVED or ENDED. That is why REJECTED and LOST can also
+    # occur in the _RELEASED states.
     Trigger.REJECTED: ImportTransition(_MANAGED + _RELEASED, _S.REFUSED),
     Trigger.LOST: ImportTransition((_S.COPIED, _S.REFUSED, *_RELEASED), _S.REFUSED),
     Trigger.HIDDEN: ImportTransition(_MANAGED, _S.REFUSED),
@@ -104,8 +118,9 @@ MARKED_TRANSITIONS: Transitions = {
 _ABSENT = (_S.NEW, _S.REFUSED)
 _PRESENT = (_S.COPIED, _S.KNOWN)
 
-# The transitions for imports from the earlier registry. A copy is written only once,
-# and a copy that has ended is not made again.
+# The transitions for imports from "the earlier registry", this product's predecessor.
+# Such an import writes each copy only once. If a copy ends, the import does not make it
+# again.
 EARLIER_TRANSITIONS: Transitions = {
     Trigger.WRITTEN: ImportTransition(_ABSENT, _S.COPIED),
     Trigger.FOUND_HERE: ImportTransition(_ABSENT, _S.KNOWN),

@@ -86,7 +86,9 @@ class Api:
     def _installation(self) -> str:
         """Return a text that identifies this installation of the sync.
 
-        It avoids the ServiceAccount's uid, which changes with each reinstallation.
+        The text must stay the same if the sync is installed again. So it does not
+        include the uid of the sync's ServiceAccount, which changes with each
+        reinstallation.
         """
         with suppress(ValueError, LookupError, OSError):
             payload = base64.urlsafe_b64decode(self._token().split(".")[1] + "==")

@@ -1,11 +1,13 @@
 """Writes the registry's instances into EndpointSlices of Kubernetes.
 
-1. It writes only while its lists from Kubernetes and from the registry are current.
-2. Each slice records the id of the registry that it came from. If that registry loses
-   its data, the slice stays unchanged for a while: until the service has an instance
-   again, and then until its other instances have had time to register.
-3. A host name that cannot be resolved keeps its former addresses.
-4. Kubernetes deletes the slices of a deleted Service, as the Service owns them.
+1. The exporter writes only while its lists from Kubernetes and from the registry are
+   both current.
+2. A registry that has lost its data must not empty the slices. So each slice records
+   the id of the registry's cluster, which changes after such a loss. If the id has
+   changed, the exporter leaves the slice alone until the service has an instance again.
+   It then waits a while longer, so that the other instances have time to register.
+3. If a host name cannot be resolved, the slices keep its former addresses.
+4. When a Service is deleted, Kubernetes deletes its slices, as the Service owns them.
 """
 
 import asyncio
@@ -124,7 +126,11 @@ def _backends(
 
 
 class _Export:
-    """The export of one Service. An empty ``name`` means: delete its slices."""
+    """The job of keeping one Kubernetes Service's slices up to date.
+
+    ``name`` is the service in the registry whose instances go into the slices. If
+    ``name`` is empty, the job is to delete the slices that we wrote.
+    """
 
     def __init__(self, key: Key, joined: Joined, name: str) -> None:
         self.key, self.joined, self.name = key, joined, name

@@ -26,9 +26,11 @@ class Gaps:
         return [self.ends_s[key]]
 
     def note_service(self, key: Key, now_s: float, *, has_slices: bool) -> list[float]:
-        """Note that a Service was created again, and adjust its grace period.
+        """Note that a deleted Service exists again, and adjust its grace period.
 
-        Its slices arrive a moment before or after the Service.
+        The new slices arrive a moment before or after the Service. If some have arrived
+        already, the grace period ends REPLACE_S from now. Otherwise it lasts at least
+        that long.
         """
         if key not in self.ends_s:
             return []

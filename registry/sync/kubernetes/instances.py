@@ -1,7 +1,8 @@
 """Follows the healthy instances of one service in the registry.
 
-It cannot use the client library's views, which hide the id of the cluster that a list
-came from.
+This module reads the event stream itself, because the exporter needs the id of the
+cluster that a list came from. The client library can also follow a service, but it does
+not expose that id.
 """
 
 import asyncio
@@ -43,7 +44,7 @@ class _Data(msgspec.Struct):
 
 
 class OtherInstances:
-    """The instances of a service, without the copies of one sync."""
+    """The instances of a service in the registry, except this sync's own copies."""
 
     def __init__(self, name: str, sync: str, on_change: Callable[[], None]) -> None:
         self.name = name

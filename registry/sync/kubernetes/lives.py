@@ -26,22 +26,24 @@ from registry.state.catalog.syncs.syncs import START_S
 from registry.sync.kubernetes.objects import Slice
 
 MOVE_S = 0.5
-# How long the pods of a deleted slice stay listed. The controller waits a second before
-# it replaces a slice that was deleted.
+# When a slice is deleted, its pods stay listed for this long. That bridges the second
+# that Kubernetes' EndpointSlice controller waits before it replaces a deleted slice.
 REPLACE_S = 2.0
-# A pod that vanishes within this time after failing may be a Job that has finished. By
-# default, the sidecars of a Job get this long to stop.
+# If a pod stops being ready and then vanishes within this time, it does not count as
+# lost (rule 5). It may belong to a Job that has finished normally. Such a pod remains
+# until its sidecars have stopped, and by default Kubernetes gives them this long.
 EXIT_S = 30.0
-# How long the unhealthy copy of a lost pod stays. The wait helps when a namespace is
-# deleted: Kubernetes may end the pods before it deletes the Services, and that must not
-# look like a crash.
+# When a pod is lost (rule 4), its copy stays registered as unhealthy for this long, and
+# then ends as a crash. The wait helps when a namespace is deleted. Kubernetes may then
+# end the pods before it deletes the Services, and that must not look like a crash.
 LINGER_S = 60.0
 NOT_READY = "the pod is not ready"
 NEVER_READY = f"{NOT_READY} after {START_S / 60:g} minutes"
 DELETED = "the pod failed, and was then evicted or deleted"
 VANISHED = "the pod failed, and is gone"
-# How many lost pods are remembered after their copies should have ended. That lets the
-# sync report a crash later, if the registry was unreachable at the time.
+# The maximum number of lost pods that are still remembered after LINGER_S. By then
+# their copies should have been removed, but the registry may have been unreachable.
+# Remembering the pods lets the sync report their crashes later.
 MAX_LOSSES = 1_000
 
 
@@ -55,8 +57,9 @@ class Pod(NamedTuple):
     ports: tuple[tuple[str, int, str], ...]
     is_serving: bool
     is_terminating: bool
-    # Why the pod is not ready. It is set only in the pods that ``Copies.wanted`` maps
-    # to their copies.
+    # Why the pod is not ready. This is empty in the pods that ``Lives`` returns.
+    # ``Joined`` fills it in when it builds the copies, for the pods that become the
+    # keys of ``Copies.wanted``.
     problem: str = ""
 
 
@@ -86,8 +89,9 @@ class Lives:
     def __init__(self, origin_of: Callable[[Pod], str]) -> None:
         self._origin = origin_of
         self.slices: dict[str, Slice] = {}
-        # How many slices contain each pod, by address family and uid. With this, an
-        # event needs to read only one slice.
+        # For each address family and pod uid, the number of slices that contain the
+        # pod. When one slice changes, these counts say whether a pod is still in
+        # another slice, so we need not search all slices.
         self._counts: dict[str, Counter[str]] = {}
         # Maps each pod that has vanished from the slices to the time at which it is
         # removed from the list.
@@ -97,9 +101,11 @@ class Lives:
         self._starting: dict[str, float] = {}
         # Maps a failed pod's uid to the time of its failure.
         self._failed: dict[str, float] = {}
-        # By host: a lost pod's last state, and the time at which its copy is removed.
+        # The lost pods (rule 4) whose unhealthy copies still stay. Maps a pod's host to
+        # the pod's last state, and to the time at which its copy is removed.
         self._lingering: dict[str, tuple[Pod, float]] = {}
-        # Maps the origin of each lost pod to a description of how it was lost.
+        # Says how each lost pod ended: DELETED or VANISHED. The key is the pod's
+        # origin, the text by which its copy refers to it.
         self.losses: dict[str, str] = {}
 
     def forget_failures(self) -> None:
@@ -141,7 +147,11 @@ class Lives:
                 del counts[pod.uid]
 
     def _absent(self, uids: Iterable[str]) -> set[str]:
-        """Return the uids that are in no slice, and have no lingering copy."""
+        """Return those of ``uids`` whose pods are completely gone.
+
+        Such a pod is in no slice, and is not being kept for a while as a vanished or a
+        lost pod.
+        """
         absent = set(uids)
         for counts in self._counts.values():
             absent = {uid for uid in absent if uid not in counts}
@@ -215,7 +225,11 @@ class Lives:
                 self._failed.setdefault(pod.uid, -inf if trouble else now_s)
 
     def recall_gone(self, origin: str, trouble: str | UnsetType) -> None:
-        """For a copy whose pod no longer exists: record whether the pod was lost."""
+        """Restore the history of a pod that no longer exists, but still has a copy.
+
+        ``trouble`` is the copy's health problem. If it shows that the pod had failed,
+        the pod is recorded as lost, so that its copy ends as a crash.
+        """
         if trouble == NOT_READY:
             self._lose(origin, VANISHED)
 

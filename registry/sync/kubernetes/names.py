@@ -24,8 +24,8 @@ class Names:
         self._sync = sync
         self._reserved = reserved
         # Maps each service name to the namespace that owns it. The map has every name
-        # that is in use. It also keeps a name that is no longer in use, as long as the
-        # registry has not reserved that name.
+        # that is in use. A name that is no longer in use stays in the map until the
+        # registry has reserved it, so that the name's owner is not forgotten.
         self.owners: dict[str, str] = {}
         # The owners that earlier calls of ``decide`` chose. An owner keeps its name
         # even if the registry has no reservation for that name.

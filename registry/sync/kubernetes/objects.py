@@ -95,7 +95,9 @@ class Conditions(_Fields):
     def is_serving(self) -> bool:
         """True if the pod can take requests.
 
-        This prefers ``serving``, as ``publishNotReadyAddresses`` forces ``ready`` on.
+        This uses ``serving`` if it is known, and ``ready`` otherwise. ``ready`` is less
+        reliable, because it is always true if the Service sets
+        ``publishNotReadyAddresses``.
         """
         return self.ready is not False if self.serving is None else self.serving
 

@@ -101,10 +101,11 @@ def _shared(labels: Labels) -> Labels:
 
 
 class PodMetadata(msgspec.Struct, rename="camel", gc=False):
-    """A pod's metadata. Labels and annotations are parsed into ``own``.
+    """A pod's metadata. ``own`` holds what we parse from its labels and annotations.
 
-    The raw labels and annotations are then dropped. They can be large, and kubectl puts
-    a pod's environment into an annotation.
+    After parsing, the raw labels and annotations are dropped. They can be large, and
+    they can contain the pod's environment variables, which kubectl puts into an
+    annotation.
     """
 
     name: str = ""

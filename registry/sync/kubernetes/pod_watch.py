@@ -23,9 +23,9 @@ class PodWatch:
         on_labels: Callable[[str], None],
         on_state: Callable[[], None],
     ) -> None:
-        """``on_labels`` is called with a namespace in which labels have changed.
+        """Prepare a watch for each of ``namespaces``, where '' means all namespaces.
 
-        The empty string stands for all namespaces.
+        When a pod's labels change, ``on_labels`` is called with the pod's namespace.
         """
         self.watches = {
             one: Watch(api, path_of("pods", one), LabelledPod, self._on_pod, on_state)
@@ -33,9 +33,10 @@ class PodWatch:
         }
         self._on_labels = on_labels
         self._pods: dict[Key, PodMetadata] = {}
-        # The namespaces in which ``labels`` was called for an unknown pod. A new pod
-        # needs to trigger ``on_labels`` only in these namespaces. In the others, no
-        # slice has the new pod yet.
+        # The namespaces in which ``labels`` was asked about a pod that this watch had
+        # not seen yet. When a new pod arrives in such a namespace, we call
+        # ``on_labels``, because a slice may be waiting for its labels. In other
+        # namespaces that call is unnecessary, since no slice has the new pod yet.
         self._missed: set[str] = set()
 
     def labels(self, namespace: str, pod: Pod) -> Labels | None:

@@ -54,9 +54,11 @@ class Copies:
     """The copies that one Service adds to the source's listing."""
 
     wanted: dict[Pod, WantedInstance] = field(default_factory=dict)
-    # The origins whose copies stay as they are.
+    # The pods whose existing copies must be neither changed nor removed. Each pod is
+    # given by its origin, the text by which its copy refers to it.
     kept: set[str] = field(default_factory=set)
-    # The origins of the wanted copies that lack their pods' labels.
+    # The origins of those pods in ``wanted`` whose labels are unknown. Their copies
+    # lack the fields that the labels would set.
     partial: set[str] = field(default_factory=set)
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
@@ -72,7 +74,8 @@ class Joined:
         # Maps a pod's uid to the labels that its copy has. The labels are kept here
         # because a copy may outlast its pod.
         self._labels: dict[str, Labels] = {}
-        # Maps a pod's uid to the time until which the pod waits for its labels.
+        # The pods that appeared in a slice before their labels arrived. Maps each pod's
+        # uid to the time at which we stop waiting for those labels.
         self._waiting: dict[str, float] = {}
         self.service: KubernetesService | None = None
         self.lives = Lives(self._origin)
@@ -86,9 +89,10 @@ class Joined:
 
     @property
     def listed_name(self) -> str:
-        """The service name of the pods in the registry; '' if they are not listed.
+        """The service name under which the pods are listed; '' if they are not listed.
 
-        If the Service has no valid settings, this is the likely name.
+        If the Service has no valid settings, the name is a guess. It is then the value
+        of the Service's ``name`` setting, or else the Service's own name.
         """
         if self.settings is not None:
             return "" if self.settings.gets_slices else self.settings.name
@@ -150,7 +154,11 @@ class Joined:
         self._is_current = False
 
     def expire(self, now_s: float) -> None:
-        """Forget the expired pods, and stop waiting for labels that are overdue."""
+        """End the waits whose time is over.
+
+        ``lives`` drops the pods that it kept for a limited time, and pods that have
+        waited LABELS_S for their labels stop waiting.
+        """
         self.lives.expire(now_s)
         self._waiting = {u: at_s for u, at_s in self._waiting.items() if at_s > now_s}
         self._is_current = False
@@ -258,9 +266,11 @@ class Joined:
 
 
 def _port(service: KubernetesService, settings: ServiceSettings, pod: Pod) -> Port:
-    """Return the port named in the settings, from the Service or else the slice.
+    """Return the definition of the port that the settings name.
 
-    After a mistake in the Service, only the slice may still have that port.
+    Look in the Service first, and then among the pod's ports in the slice. While the
+    Service has a mistake, older settings may apply, and the Service may no longer have
+    their port.
     """
     in_slice = (Port(name, app_protocol=protocol) for name, _, protocol in pod.ports)
     ports = (*service.spec.ports, *in_slice)

@@ -21,8 +21,8 @@ def scheme_of(port: Port, pod_port: int, metadata: Mapping[str, str]) -> str:
     scheme = _PROTOCOLS.get(protocol) or _guess(port, pod_port)
     if not scheme or (scheme == "http" and pod_port != HTTPS_PORT):
         return ""
-    # Callers prefer ``scheme`` to other metadata. So leave it out if the user's own
-    # metadata implies a different scheme.
+    # If the user's own metadata implies a different scheme, add no ``scheme``. Callers
+    # read ``scheme`` before any other metadata, so it would override the user's choice.
     other = HTTPS_PORT if scheme == "https" else 0
     return scheme if scheme_at(other, metadata, "") == scheme else ""
 

@@ -23,9 +23,10 @@ from registry.sync.kubernetes.settings import ServiceSettings
 from registry.sync.source_listing import unique_name
 
 MAX_ENDPOINTS = 100
-# These annotations let the next process continue without a state file. They hold the
-# name of the service, the id of the registry, and the resolved names as "HOST=IP
-# HOST=IP".
+# We write these annotations on our slices, so that a restarted sync can continue
+# without a state file. FROM is the service's name in the registry, and REGISTRY is the
+# id of the registry's cluster. HOSTS has the addresses that host names resolved to, as
+# "HOST=IP HOST=IP".
 FROM, REGISTRY, HOSTS = f"{PREFIX}from", f"{PREFIX}registry", f"{PREFIX}hosts"
 # The two Kubernetes controllers that make slices. The first works from a Service's
 # selector, and the second from an Endpoints object.
@@ -81,13 +82,16 @@ def resolved_in(slices: Iterable[Slice], host: str) -> list[str]:
 def left_over(
     service: KubernetesService, present: Mapping[str, Slice], *, is_filled: bool
 ) -> list[str]:
-    """Report the stale slices of a Service whose selector was removed.
+    """Return a problem if a Service without a selector still has its former pods.
 
-    Kubernetes keeps the Service's slices and Endpoints, but no longer updates them. It
-    also mirrors the Endpoints into further slices, and recreates those if they are
-    deleted. If only the Endpoints object is left, it is reported only if this sync
-    fills the Service (``is_filled``), since otherwise another program may keep that
-    object current.
+    When a Service's selector is removed, Kubernetes keeps the Service's slices and its
+    Endpoints object, but no longer updates them. It also mirrors the Endpoints object
+    into further slices, and recreates those if they are deleted. So the message tells
+    the user to delete the stale slices and the Endpoints object.
+
+    If only the Endpoints object and its mirrors are left, another program may be
+    keeping that object current. So it counts as a problem only if this sync writes the
+    Service's slices (``is_filled``).
     """
     if service.spec.selector:
         return []
@@ -204,7 +208,8 @@ def _write(service: KubernetesService, new: Slice, former: Slice | None) -> Writ
     body = msgspec.to_builtins(new)
     body |= {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice"}
     body["metadata"] |= {
-        # Do not copy the Service's labels, or Argo CD would claim the slice.
+        # Do not copy the Service's labels to the slice. Argo CD would take them as a
+        # sign that the slice is one of the objects that it manages.
         "labels": {SERVICE_NAME: about.name, MANAGED_BY: MANAGER},
         "ownerReferences": [owner | {"name": about.name, "uid": about.uid}],
     }

@@ -58,13 +58,15 @@ class KubernetesSource(Source):
         self._joined: dict[Key, Joined] = {}
         # The Services that have one of our labels or annotations.
         self._marked: dict[Key, KubernetesService] = {}
-        # The copies that the registry already has, by Service. They are kept here until
-        # their namespace can be read.
+        # The copies that ``recall`` has received from the registry, grouped by Service.
+        # Once a namespace can be read, its copies are used to restore the history of
+        # its pods, and are removed from here.
         self._recalled: dict[Key, list[Copy]] = {}
         self._names = Names(name, self.reserved)
         self._gaps = Gaps()
-        # False in a dry run, because a dry run cannot wait for a deleted Service's
-        # grace period to end.
+        # True while ``follow`` runs. If this is False, as in a dry run, a missing
+        # Service gets no grace period here, because a dry run cannot wait for that
+        # period to end.
         self._is_following = False
         self._watches = {one: self._watches_of(one) for one in namespaces or (ALL,)}
         self._pods: PodWatch | None = None
@@ -104,7 +106,11 @@ class KubernetesSource(Source):
         self._recalled = _by_service(copies)
 
     def outdates(self, copies: Iterable[Copy]) -> bool:
-        """True if an unreadable namespace has copies, or may hold slices we wrote."""
+        """True if a namespace that cannot be read may have outdated data.
+
+        That is the case if some of ``copies`` come from that namespace, or if this sync
+        may write slices there.
+        """
         used = {*self._writable, *(service_in(copy.origin)[0] for copy in copies)}
         return not used.isdisjoint(self._errors())
 
@@ -217,10 +223,10 @@ class KubernetesSource(Source):
         }
 
     def _awaits_pods(self, namespace: str) -> str:
-        """Return NOT_READ while the first read of the pods' labels is pending.
+        """Return NOT_READ until the pods' labels have first been read, and then ''.
 
-        That delays the source's first listing until the labels are read, or reading
-        them has failed.
+        NOT_READ makes the namespace count as unread. So the source's first listing
+        waits until the labels have been read, or until reading them has failed.
         """
         is_awaited = self._pods and self._pods.error(namespace) == NOT_READ
         return NOT_READ if is_awaited else ""

@@ -92,9 +92,9 @@ class Backlog:
         """Move the lines from memory to the disk, now that the disk works again."""
         with self._lock:
             while self._kept:
-                # Move only a few lines at a time. The spool drops old lines to make
-                # room for the whole batch before it writes, even if the write then
-                # fails.
+                # Move only a few lines at a time. Before the spool writes a batch, it
+                # drops old lines to make room for all of it. If the write then fails,
+                # those old lines were lost for nothing, so the batch should be small.
                 lines = list(islice(self._kept, MOVED_AT_ONCE))
                 try:
                     self._spool.append(lines)

@@ -32,9 +32,10 @@ service LogService {{
 }}
 """
 
-# The model for password logins. It requires no roles, because users with passwords have
-# no roles in projects that were set up before 0.7.0. Those projects' scripts may
-# generate this model again.
+# The CAP model for logins with a password. Unlike _MODEL, it requires no roles. In CAP
+# projects that were set up before 0.7.0, the users with passwords have no roles. Such a
+# project's scripts may generate the model again, and its users must still be able to
+# write afterwards.
 _MODEL_WITHOUT_ROLES = f"""\
 @path: '/odata/v4/logs'
 @requires: 'authenticated-user'
@@ -60,9 +61,10 @@ module.exports = class LogService extends cds.ApplicationService {
 }
 """
 
-# XSUAA grants the scopes in `authorities` to the service keys of the XSUAA instance.
-# The role templates are needed because `cds add mta` refers to one for each role in the
-# model.
+# The file xs-security.json, which configures XSUAA, SAP's OAuth server. A client that
+# logs in with a service key of the XSUAA instance gets the scopes that are listed in
+# `authorities`. The role templates must exist because the command `cds add mta` refers
+# to one for each role in the model.
 _SECURITY = f"""\
 {{
   "scopes": [

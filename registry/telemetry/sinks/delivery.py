@@ -116,8 +116,9 @@ class Delivery:
         self._suspects = 0
         # True if the sink has accepted an entry since the last refusal.
         self._accepts_others = False
-        # The number of failed sends of single entries since the last success. While
-        # this is 0, the entries after a refused entry are not tried.
+        # How often sending a single entry has failed since the last success. If the one
+        # suspect entry has failed on its own, this is above 0. ``step`` then sends one
+        # of the later entries instead, to test whether the sink works at all.
         self._tried = 0
         # How often the sink has refused the backlog's first entry, although it accepted
         # other entries.

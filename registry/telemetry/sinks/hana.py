@@ -86,12 +86,13 @@ def place_of(target: Destination) -> Place:
 def create_table(table: str) -> str:
     """Return the statement that creates the table, with a partition for each month.
 
-    The partitioning column (the time) must be part of the primary key. The time of an
-    entry never changes, so an entry that is written again still replaces its earlier
-    row.
+    The table is partitioned by the time (TS), so TS must be part of the primary key.
+    That does not cause duplicates. The time of an entry never changes, so an entry that
+    is written again still replaces its earlier row.
 
-    HANA knows ``DYNAMIC INTERVAL`` only in the form with two parentheses (SQL
-    Reference, "Heterogeneous Create Partition Clauses").
+    The double parentheses after ``PARTITION BY RANGE (TS)`` are needed, because HANA
+    accepts ``DYNAMIC INTERVAL`` only in that form of the clause (SQL Reference,
+    "Heterogeneous Create Partition Clauses").
     """
     columns = ",\n  ".join(f"{name} {kind}" for name, kind in COLUMNS)
     return (

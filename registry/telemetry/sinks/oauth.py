@@ -28,8 +28,8 @@ from registry.telemetry.sinks.sink import Destination, LoginRefused, Unavailable
 DEADLINE_S = 5.0
 MAX_RESPONSE_BYTES = 64 * 1024
 # A token is renewed after half its lifetime, or after this time if that is sooner.
-# XSUAA's tokens last 12 hours, so a token still has nearly 12 hours left if the token
-# server goes down.
+# Renewing early helps if the token server goes down. The tokens of XSUAA, SAP's OAuth
+# server, last 12 hours, so the current token then still works for nearly 12 hours.
 MAX_AGE_S = 900.0
 # The pause between failed renewals, while the old token is valid.
 RETRY_S = 30.0
@@ -80,7 +80,9 @@ class AccessTokens:
         except (aiohttp.ClientError, ValueError) as error:
             # Leave out the error's text, which may quote the response.
             reason = type(error).__name__
-        # Raised outside the handlers, as a chained cause may contain the request.
+        # Raise outside the `except` blocks. Inside them, Python would attach the
+        # original exception to ours, and that exception may contain the request with
+        # our secret.
         raise Unavailable(f"{self._server}: {reason}")
 
     async def _post(self) -> tuple[int, bytes]:
@@ -132,8 +134,9 @@ class AccessTokens:
             )
         if status >= 500 or status in (408, 429):
             raise Unavailable(f"{self._server}: {said}")
-        # Any other status does not prove that the login is wrong. A router also
-        # sends such a status while the token server is down.
+        # Any other status does not prove that the login is wrong, so do not raise
+        # LoginRefused. While the token server is down, a router in front of it may send
+        # such a status, too.
         raise Unavailable(
             f"{self._server} gives no token; if it is not XSUAA, the service key needs"
             f" a tokenurl ({said})",

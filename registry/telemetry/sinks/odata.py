@@ -67,8 +67,8 @@ _FOR_OPERATOR = {
     404: "there is no such service: the application must run, and the URL must end in"
     " the entity set, such as /LogEvents",
 }
-# For each status, what it means if the service refuses a new access token with that
-# status.
+# The messages for the case that the OData service refuses even a new access token. The
+# key is the HTTP status of the refusal.
 _TOKEN_REFUSED = {
     401: "the token server accepts the service key, but the service does not trust its"
     " token: use a key of the XSUAA instance that the service is bound to",
@@ -248,7 +248,9 @@ class ODataSink:
     ) -> _Response:
         if self._session is None:
             self._session = self._open()
-        # Ask for XML, as the JSON format of the metadata is different.
+        # A request without a body reads the service's metadata. Ask for it as XML,
+        # which is what we parse. The JSON form of the metadata has a different
+        # structure.
         headers = {"accept": "application/xml", _CSRF: "Fetch"}
         if body is not None:
             accepted = content_type.partition(";")[0]

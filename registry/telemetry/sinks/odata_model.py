@@ -50,8 +50,10 @@ class Model:
     def address(self, entry: LogEntry) -> str:
         """Return the entry's path below the service's root."""
         literals = {
-            # Strings are quoted; GUIDs and times are not. No value contains a quote.
-            # A colon must be encoded, as the address is relative.
+            # In an OData key, strings are in single quotes, but GUIDs and times are
+            # not. Our values contain no quotes that would need escaping. The colons in
+            # a time must be percent-encoded, because in a relative URL a colon would
+            # look like the end of a scheme.
             name: f"'{value}'" if kind == "Edm.String" else value
             for name, kind in self.key.items()
             for value in [quote(str(getattr(entry, name)))]

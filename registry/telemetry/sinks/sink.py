@@ -51,7 +51,11 @@ class Rejected(SinkError):
     """The whole batch was refused because of at least one entry."""
 
     def __init__(self, reason: str, *, may_be_the_sink: bool = False) -> None:
-        """``may_be_the_sink`` is True if a failing sink could give the same error."""
+        """Create the error.
+
+        ``may_be_the_sink`` is True if the entries may not be at fault, because a broken
+        sink would give the same error. HTTP 500 is an example.
+        """
         super().__init__(reason)
         self.may_be_the_sink = may_be_the_sink
 

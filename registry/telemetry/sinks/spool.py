@@ -51,10 +51,14 @@ class Record(NamedTuple):
 
 
 class Spool:
-    """Segments in one directory, which only this process may use.
+    """The queue of records, stored as numbered files (*segments*) in one directory.
 
-    Invariant: ``_sizes`` holds the number of good bytes of each segment, oldest first.
-    ``_sent`` is in the first segment, or before it.
+    Only this process may use the directory. Invariants:
+
+    - ``_sizes`` maps each segment to the number of its valid bytes, oldest segment
+      first.
+    - ``_sent``, the end of the delivered records, is in the oldest segment or before
+      it.
     """
 
     def __init__(
