@@ -1,16 +1,18 @@
 """Keeps a single failing routing key from getting its instance ejected.
 
-All calls with one routing key may go to the same instance, so a comparison with the
-other instances cannot show that the key would fail everywhere. After an ejection, the
-calls with that routing key would go to another instance, and get it ejected too. For a
-call without a routing key, pass a falsy value as ``key``.
+Suppose that the calls with one routing key fail wherever they go. All these calls may
+go to the same instance. That instance then looks worse than the others, although it is
+not at fault. If it were ejected, the calls would move to another instance, and get that
+one ejected too.
+
+For a call without a routing key, pass a falsy value as ``key``.
 """
 
 import math
 from collections.abc import Hashable
 
-# For this long after a success with another routing key, an instance or a service
-# counts as working.
+# A routing key is blamed for its failures only while calls with other routing keys
+# succeed, at the same instance or in the service. Such a success counts for this long.
 WORKS_FOR_S = 30.0
 
 

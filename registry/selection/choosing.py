@@ -123,9 +123,9 @@ class Chooser:
             )
 
         if take_skipped:
-            # Bypass the balancer. This method has already run once without
-            # ``take_skipped``, and that run advanced the balancer through whole
-            # rotations.
+            # Do not ask the balancer again, but take the least loaded instance. This
+            # method has already run for the same call without ``take_skipped``. That
+            # run found no instance, and has already advanced the balancer's rotation.
             start = 0 if balancer.needs_key else self._start(pool)
             return _least_loaded(pool, start, load, is_allowed)
         for number in range(TRIES):

@@ -1,6 +1,7 @@
-"""The defaults, from a replica's settings, for fields that a policy leaves unset.
+"""The values that apply if a policy sets no strategy or no breaker mode.
 
-Callers get these defaults in a header, as they also apply to services without a policy.
+These defaults come from a replica's settings. The replica sends them to callers in a
+header, not inside the policy, because they also apply to services that have no policy.
 """
 
 from typing import NamedTuple, Self
@@ -26,10 +27,11 @@ class Defaults(NamedTuple):
 
     @classmethod
     def parse(cls, header: str) -> Self:
-        """Read the header, which replicas before 0.6.0 do not send.
+        """Parse the value of the ``X-Registry-Defaults`` header.
 
-        Those replicas do not send a policy's ``mode`` either. That unknown mode may
-        forbid ejections, so without the header a caller does not eject any instance by
+        Replicas before 0.6.0 send neither this header nor a policy's breaker ``mode``.
+        The caller then cannot know whether the mode forbids ejections. So without the
+        header, breakers are disabled, and the caller does not eject any instance by
         itself.
         """
         fields = dict(part.strip().partition("=")[::2] for part in header.split(","))

@@ -144,21 +144,30 @@ class Group(Struct, frozen=True, eq=False, gc=False):
 
 
 class _Origin(Struct, frozen=True, gc=False):
-    """Says which remote instances are left out when a service fails over."""
+    """Says which remote instances a call must not use when it fails over.
+
+    ``name`` is the service that the call was meant for. With ``stays_local``, the call
+    may use no instance in another datacenter. ``shared`` has the addresses that are
+    used in both datacenters. A call to such an address would arrive in this datacenter.
+    """
 
     name: str = ""
     stays_local: bool = False
     shared: frozenset[tuple[str, int]] = frozenset()
 
 
-# _DIRECT leaves out no remote instance, and _LOCAL leaves out all remote instances.
-# Neither has a service name, so any number of services can share the destinations that
-# are cached for these two origins.
+# Two special origins: _DIRECT allows all remote instances, and _LOCAL allows none.
+# Destinations are cached by the origin's service name, and these two have no name. So
+# all services that fail over to the same service can share its cached destinations.
 _DIRECT, _LOCAL = _Origin(), _Origin(stays_local=True)
 
 
 class Destination(Struct, eq=False):
-    """The instances of one service and one rank, for one kind of call."""
+    """A set of instances to which one kind of call can go.
+
+    All these instances belong to one service, and have the same ``Rank``, such as ready
+    or ejected.
+    """
 
     name: str
     view: ServiceView | None
@@ -180,7 +189,12 @@ class Destination(Struct, eq=False):
         return self.first_group(0) is None
 
     def groups(self, share: int) -> Iterator[Group]:
-        """Yield the groups for the calls of a share, the preferred one first."""
+        """Yield the groups of instances that can take the calls of one share.
+
+        The share's own group comes first. The groups of the split's other shares follow
+        as fallbacks, and then the instances of weight 0 if they may be used. Empty
+        groups are left out.
+        """
         order = dict.fromkeys((share, *self.split.substitutes))
         yield from filter(None, map(self.group, order))
         if self._uses_reserve and self.rank is Rank.READY:
@@ -203,25 +217,33 @@ class Destination(Struct, eq=False):
         return self._groups[key]
 
     def instances_for(self, share: int) -> tuple[Instance, ...]:
-        """Return one instance per address, preferably one that this share may use."""
+        """Return the service's instances, with only one for each address.
+
+        If an address has several instances, one that suits this share of the split is
+        preferred. The result may still have instances that do not suit the share.
+        """
         if self.view is None:
             return ()
         return self.view.preferring(lambda i: not self._mismatch(i, share)).instances
 
     def trial_share(self, instance: Instance, share: int, key: str) -> int | None:
-        """Return the split's share that can send this call to a half-open instance.
+        """Check whether a call can be the trial call of an ejected instance.
 
-        Returns None if the call cannot be the instance's trial call. A call without a
-        routing key may use any share above 0 %, not only the share that was drawn for
-        it. Otherwise a small canary would wait long for its trial calls.
+        Returns the share of the split through which the call can reach the instance, or
+        None if there is none. ``share`` is the share that was drawn for the call. A
+        call with a routing key must use that share. A call without one may use any
+        share above 0 %, because otherwise a small canary would wait long for its trial
+        calls.
         """
         shares = [share] if key else [share, *self.split.in_use]
         return next((one for one in shares if not self._mismatch(instance, one)), None)
 
     def reason(self, instance: Instance, shares: Iterable[int]) -> str:
-        """Return why these shares of the split would rather use other instances.
+        """Return why an instance is left out of these shares of the split.
 
-        Return "" if at least one of the shares has no such reason.
+        The reason is the instance's status, its breaker's state, or a constant such as
+        SUBSET. It is "" if at least one of the shares has no reason to leave the
+        instance out.
         """
         if instance.status is not Status.HEALTHY:
             return instance.status.value
@@ -266,7 +288,9 @@ class Destination(Struct, eq=False):
     def _members(self, share: int) -> list[Instance]:
         """Return the instances that suit a share, whatever their health."""
         instances = self.instances_for(share)
-        # The two shortcuts below are only optimizations.
+        # Calling ``_mismatch`` for each instance would give the same result. Two
+        # shortcuts make this faster: filter by version first, and skip ``_mismatch``
+        # for local instances if there is no other condition.
         subset = None if share == UNNAMED else self.split.subsets[share]
         if version := subset.version if subset else "":
             instances = tuple(
@@ -299,9 +323,11 @@ class Destination(Struct, eq=False):
         if len(near) in (0, len(chosen)):
             return Group(*fields)
         far = tuple([i for i in chosen if i.registration.zone != zone])
-        # ``spill_factor`` is Envoy's overprovisioning factor: at 1.4, a zone keeps all
-        # its calls as long as 72 % of its instances are usable. Unused instances of
-        # weight 0 do not count as missing.
+        # Calculate the fraction of the calls that stays in the caller's zone. It is the
+        # usable fraction of the zone's instances, times ``spill_factor`` (Envoy's
+        # overprovisioning factor). At 1.4, a zone keeps all its calls as long as 72 %
+        # of its instances are usable. Instances of weight 0 are not counted, unless
+        # they are in use.
         in_zone = [i.registration for i in members if i.registration.zone == zone]
         is_reserve = not near[0].registration.weight
         expected = sum(is_reserve or one.weight > 0 for one in in_zone)
@@ -361,9 +387,10 @@ class Callee:
             else RouteTable(name, policy.routes)
         )
         self.kept: dict[Hashable, Destination] = {}
-        # A cache for ``origin_for``. It maps the name of a failover service to three
-        # values: that service's remote addresses, the vacated addresses, and the
-        # ``_Origin`` computed from those two sets.
+        # A cache for ``origin_for``, keyed by the name of the service that calls fail
+        # over to. Each entry has the computed ``_Origin`` as its last value. The first
+        # two values are the inputs, to notice when they change: that service's remote
+        # addresses, and this service's vacated addresses (see ``destinations``).
         self._origins: dict[str, tuple[Addresses, Addresses, _Origin]] = {}
 
     @cached_property
@@ -378,9 +405,10 @@ class Callee:
         return frozenset([(r.host, r.port) for r in every if r.datacenter])
 
     def origin_for(self, other: Callee, vacated: Addresses) -> _Origin:
-        """Return the ``_Origin`` of calls that fail over to ``other``.
+        """Find the remote instances to avoid when calls fail over to ``other``.
 
-        It says which remote instances those calls must leave out.
+        These are the instances of ``other`` whose address this service also has in this
+        datacenter, or had until lately (``vacated``).
         """
         if not (theirs := other._remote_addresses):
             return _DIRECT
@@ -405,10 +433,11 @@ class Callee:
     def split_for(self, call: CallKind) -> Split:
         """Return the split of the route that a call takes.
 
-        Calls for an elected leader bypass the routes: there is only one leader, so a
-        route could only hide it. But if the service has no election and sets the tag
-        ``leader`` itself, the routes apply, because such a service may have one leader
-        per route.
+        A call for a service's elected leader ignores the routes. There is only one
+        leader, so a route has nothing to choose from, and could only exclude that
+        leader. But a service may also set the tag ``leader`` itself, without an
+        election. Then the routes apply, because such a service may have one leader per
+        route.
         """
         tags, attributes = call.filters.tags, call.attributes
         if tags and asks_for_leader(tags) and self._has_elected:
@@ -424,7 +453,11 @@ class Callee:
         rank: Rank = Rank.READY,
         origin: _Origin = _DIRECT,
     ) -> Destination:
-        """Return one destination of a call. The defaults give the first destination."""
+        """Return this service's destination for a kind of call, cached if possible.
+
+        Without the optional arguments, it is the destination that a call tries first:
+        the ready instances of the route that the call takes.
+        """
         split = split or (self.split_for(call) if self.policy.routes else UNROUTED)
         zone = call.zone and self._zone_for(call.zone)
         key = (split.number, call.filters, zone, rank, origin.name, origin.stays_local)
@@ -492,7 +525,11 @@ def destinations_after(
 
 
 def stays_local(first: Destination) -> bool:
-    """True if calls must stay in this datacenter, given their first destination."""
+    """True if a call must not fail over to another datacenter.
+
+    That is the case if the call is for the service's leader, either by the caller's
+    tags or by its route. ``first`` is the call's first destination.
+    """
     tags = first.filters.tags
     return first.split.is_for_leader or (bool(tags) and asks_for_leader(tags))
 

@@ -1,15 +1,18 @@
 """Decides whether a call has waited so long that it counts against its instance.
 
-A call that is still waiting is *overdue* after ``overdue_after_s``. The other rules are
-for calls that the caller gives up sooner, and for services whose usual latency is
-unknown.
+There are two cases. A call that is still waiting becomes *overdue* after
+``overdue_after_s``. A call that the caller gives up may count as *hung*. The rules for
+hung calls cover callers that give up before a call is overdue, and services whose usual
+latency is unknown.
 
-Callers also give up because they are impatient, or because the whole service is
-overloaded. Ejecting instances would make both cases worse. So a call normally counts as
-*hung* only if it waited far longer than the caller's successful calls take. With a
-tight timeout, no call ever waits that long. So a call also counts as hung if calls to
-its instance have stopped succeeding while calls to other instances still succeed, or if
-no calls succeed any more.
+A given-up call is not always the instance's fault: the caller may be impatient, or the
+whole service may be overloaded. Ejecting instances would make both cases worse. So a
+call normally counts as hung only if it waited far longer than the caller's successful
+calls take.
+
+But if the caller has a tight timeout, no call ever waits that long. So a call also
+counts as hung in two more situations: if calls to its instance have stopped succeeding
+while calls to other instances still succeed, or if no calls succeed any more.
 """
 
 import re
@@ -21,17 +24,18 @@ SUCCESSES = 16
 # A given-up call counts as hung if it waited TIMES_MEDIAN times as long as the median
 # successful call, or TIMES_SLOWEST times as long as the slowest successful call.
 TIMES_MEDIAN, TIMES_SLOWEST = 10, 2
-# This lower factor applies if calls to one instance have stopped succeeding, while
-# calls to the others still succeed. A call to that instance then counts as hung once it
-# has waited TIMES_TIGHT times as long as the slowest successful call. An overload of
-# the whole service cannot explain such a wait: in an overload, the successful calls
-# would take nearly as long as the timeout too.
+# The factor for callers with a tight timeout. It applies if calls to one instance have
+# stopped succeeding, while calls to the others still succeed. A call to that instance
+# then counts as hung once it has waited TIMES_TIGHT times as long as the slowest
+# successful call. Such a wait cannot come from an overload of the whole service,
+# because then the successful calls would also take nearly as long as the timeout.
 TIMES_TIGHT = 1.25
 # If no recent successful call went to another instance, a call must wait at least this
 # long to count as hung.
 ALONE_S = 1.0
-# The service counts as having stopped once this many calls in a row were given up, over
-# at least this time.
+# The whole service is assumed to have stopped responding if the caller has given up
+# IN_A_ROW calls without a success in between, and the first of them was given up at
+# least WITHOUT_SUCCESS_S ago.
 IN_A_ROW, WITHOUT_SUCCESS_S = 3, 10.0
 # A call that waits about this long may be a long poll. Some callers always cancel their
 # long polls.
@@ -76,17 +80,22 @@ class HungCalls:
         self._given_up = 0
 
     def is_overdue(self, waited_s: float, limit_s: float, path: str = "") -> bool:
-        """True if a waiting call is overdue. ``limit_s`` comes from the registry.
+        """True if a call that is still waiting has waited too long.
 
-        The limit rises if the caller's own successful calls are slow, because the
-        caller notices such a slowdown sooner than the registry does.
+        ``limit_s`` is the limit that the registry has sent. A higher limit is used if
+        the caller's own recent successful calls were slow, because the caller notices
+        such a slowdown sooner than the registry does. A long poll is not overdue.
         """
         slowest_s = max(self._successes, default=(0.0,))[0]
         is_long = waited_s >= max(limit_s, overdue_after_s(slowest_s))
         return is_long and not self.is_poll(path)
 
     def is_poll(self, path: str) -> bool:
-        """True if calls to this path look like long polls, and none has succeeded."""
+        """True if calls to this path seem to be long polls, which wait on purpose.
+
+        That is assumed if ``has_hung`` has taken such a call for a long poll, and none
+        of the recent successful calls went to this path.
+        """
         return without_ids(path) in self._polls and not self._has_worked(path)
 
     def _has_worked(self, path: str) -> bool:
@@ -115,8 +124,10 @@ class HungCalls:
             return False
         usual_s = sorted([took_s for took_s, *_ in successes] or [0.0])
         if not (others_respond or ALONE_S <= waited_s < 0.95 * LONG_POLL_S):
-            # If no call to the same path has succeeded before, the call does not count
-            # as hung: the caller probably gave up early, or the call is a long poll.
+            # The wait was either very short or very long. If none of the recent
+            # successful calls went to this path, do not count the call as hung. After a
+            # short wait, the caller probably gave up early. After a long wait, the call
+            # is probably a long poll.
             if not self._has_worked(path):
                 if successes and waited_s >= ALONE_S and not self.is_poll(path):
                     self._polls.append(without_ids(path))

@@ -1,4 +1,4 @@
-"""Calls ``destinations`` with services and policies from a replica's catalog."""
+"""Finds the destinations of calls, using the data in a replica's catalog."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -21,6 +21,9 @@ def callee_in(catalog: Catalog, name: str) -> Callee:
 def destinations_in(
     catalog: Catalog, service: Callee, call: CallKind = ORDINARY
 ) -> Iterator[Destination]:
-    """Call ``destinations``, looking up the failover services in the catalog."""
+    """Yield the places to which a kind of call can go, in order of preference.
+
+    This is ``destinations``, with the failover services read from ``catalog``.
+    """
     find = partial(callee_in, catalog)
     return destinations(service, call, find, catalog.vacated(service.name))

@@ -40,10 +40,11 @@ SOUND_SHARE = 0.1
 # If the peers fail at least this share of their calls, a failed trial call is excused:
 # even a healthy instance would rarely pass its trial calls.
 FAILING_SHARE = 0.35
-# A failure rate is not attributed to chance if its probability is below 1 in 10,000.
+# The threshold for ruling out bad luck. An instance's failure rate counts as really
+# higher if chance alone would produce it less than once in 10,000 times.
 SURPRISE = log(10_000)
-# A peer may have no failures merely because it happened to get no calls. That
-# explanation is ruled out if its probability is below 1 in 100.
+# If most peers fail but one has no failures, that peer may work, or it may just have
+# had no calls. It is taken to work if the chance of such luck is below 1 in 100.
 IDLE_SURPRISE = log(100)
 # Failures are reported sooner than successes, so failures can look consecutive when
 # they were not. Therefore a streak of fewer than LONG_ROW failures counts only if the
@@ -53,9 +54,11 @@ LONG_ROW = 20
 # Every success is reported within this time. The client library batches successes for 5
 # s.
 REPORTED_S = 8.0
-# A peer's latest calls count for this long, even if its window is shorter.
+# A peer's latest failures are remembered for this long after its last call, even if
+# they have already left its sliding window.
 REMEMBERED_S = 300.0
-# Scaled counts may be off by a rounding error.
+# A tolerance for comparisons. Counts that were multiplied by a factor, as in
+# ``fair_total``, may have a small floating-point error.
 _ROUNDING = 1e-9
 
 
@@ -82,7 +85,11 @@ Peers = Callable[[], Sequence[Peer]]
 
 
 class Lead(Enum):
-    """Whether an elected leader causes its failures, or has inherited them."""
+    """Says how to judge the failures of a service's elected leader.
+
+    OWN means that the failures are taken to be this instance's fault. INHERITED means
+    that the calls were already failing at the previous leader.
+    """
 
     OWN = "own"
     # The service's previous leader was ejected just before, and the calls still fail.
@@ -124,10 +131,11 @@ def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
 
 
 def compares(settings: BreakerSettings) -> bool:
-    """True if suspects are compared with their peers, not only with thresholds.
+    """True if an instance is compared with its peers before it is ejected.
 
-    There is no comparison if the policy allows ejecting all instances, which may be
-    needed to trigger a failover.
+    Otherwise, reaching a threshold is enough. The comparison is also off if the policy
+    allows ejecting all instances, because ejecting them all may be needed to trigger a
+    failover.
     """
     may_eject_all = settings.max_ejection_pct == 100 and not settings.min_healthy
     return settings.compare and not may_eject_all
@@ -169,7 +177,11 @@ def excuses_trial(
     is_slow: bool,
     is_unreachable: bool = False,
 ) -> bool:
-    """True if the peers do no better, so a failed or slow trial call proves nothing."""
+    """True if a bad trial call should not count against an ejected instance.
+
+    A failed or slow trial call proves nothing if the service's other instances have the
+    same problem.
+    """
     if not compares(settings):
         return False
     if is_unreachable:
@@ -196,9 +208,10 @@ def _suspicions(
         yield _Suspicion(_Threshold.ERRORS, 1.0, count, limit)
     if every.calls + _ROUNDING < max(1, settings.min_calls):
         return
-    # Both the plain rate and the fair rate, which caps the busiest client's weight,
-    # must reach the limit. The plain rate alone could be raised by a single broken
-    # client. The fair rate alone would discount a busy client whose calls all pass.
+    # Calculate each rate twice, and use the lower value. The plain rate counts all
+    # calls equally, so a single broken client could raise it. The fair rate limits the
+    # weight of the busiest client. On its own, it would be too high if that client's
+    # calls all succeed.
     fair = window.fair_total(now_s)
     failed = min(every.failures / every.calls, fair.failures / fair.calls)
     slow = min(every.slow / every.calls, fair.slow / fair.calls)
@@ -232,9 +245,10 @@ def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
     is_row, is_slow = one.kind is _Threshold.ERRORS, one.kind is _Threshold.SLOW_RATE
     shares = [peer.bad if is_slow else peer.failed for peer in peers]
     if counts := [n for p in peers if (n := p.in_a_row if is_row else p.bad_calls)]:
-        # A peer without bad calls shows that the fault does not affect all instances,
-        # unless that peer was only lucky. If m bad calls are expected, a peer gets none
-        # with probability exp(-m).
+        # If some peers have bad calls but one peer works, the fault does not affect all
+        # instances, so the suspect is not excused. But the working peer may just have
+        # been lucky. ``expected`` is the number of bad calls that it would have had if
+        # it were affected. The chance of getting none of them is exp(-expected).
         expected = _working_load(peers, shares) * sum(counts) / len(counts)
         if expected >= IDLE_SURPRISE + log(len(peers)):
             return True
@@ -252,7 +266,11 @@ def _are_unreachable(peers: Sequence[Peer]) -> bool:
 def _working_load(
     peers: Sequence[Peer], shares: Sequence[tuple[float, float]]
 ) -> float:
-    """Return the highest ``load`` among the peers with few bad calls, or 0."""
+    """Return how many calls the busiest working peer gets, relative to the suspect.
+
+    A peer is working if its share of bad calls is below SOUND_SHARE. The result is that
+    peer's ``load``, or 0 if no peer is working.
+    """
     pairs = zip(peers, shares, strict=True)
     return max((p.load for p, share in pairs if max(share) < SOUND_SHARE), default=0.0)
 
@@ -271,8 +289,10 @@ def _mostly_fails(
     if lead is Lead.INHERITED and every.calls > every.failures:
         return False
     if one.kind in _ROWS:
-        # If the failures were only a short burst, the successes before them count for
-        # more.
+        # Eject once the streak of failures has lasted for REPORTED_S. If most calls in
+        # the window have failed, measure the streak until now. Otherwise measure it
+        # only until the last report, so that a short burst of failures does not
+        # outweigh the successes before it.
         until_s = now_s if 2 * every.failures > every.calls else window.last_s
         return until_s >= window.row_began_s + REPORTED_S
     is_known = now_s - window.first_s >= REPORTED_S
@@ -282,7 +302,8 @@ def _mostly_fails(
 def _usual(shares: Sequence[tuple[float, float]]) -> float:
     """Return the peers' mean share of bad calls.
 
-    That is the mean over their windows or over their latest calls, whichever is larger.
+    Each peer has two shares: one for its whole window, and one for its latest calls.
+    The mean over all peers is calculated for both, and the larger mean is returned.
     """
     return max(map(sum, zip(*shares, strict=True))) / len(shares) if shares else 0.0
 

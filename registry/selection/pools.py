@@ -173,12 +173,13 @@ class ServicePools:
         self.callee = Callee(name, None, DEFAULT)
         self._zone_point_of = points_of(name, b"zone")
         self.load = load
-        # True if the service has changed since the pools were built. Each pick must
-        # then be checked with ``is_current``.
+        # True if the service has changed, but the old pools are still in use. Each
+        # instance that is picked from them must then be checked with ``is_current``.
         self.is_stale = False
         self.rest_until_s = 0.0
-        # Whether this replica was skipping any instance because of connect errors when
-        # that was last checked, and the time of that check.
+        # A replica avoids (*skips*) instances to which calls have just failed to
+        # connect. ``has_skipped`` caches whether the pool that was checked last had
+        # such an instance, and ``looked_for_skipped_s`` is when that was last checked.
         self.has_skipped, self.looked_for_skipped_s = False, -math.inf
         # Whether any balancer has ever needed the results of calls.
         self.is_adaptive = False
@@ -205,26 +206,30 @@ class ServicePools:
         self.count(-size)
 
     def close(self) -> None:
-        """Drop all pools, and stop calling ``resized``.
+        """Drop all pools, and stop reporting size changes to the ``resized`` callback.
 
-        A pick in progress may still add pools, which must not be counted.
+        A pick that is still in progress may add pools to this object afterwards. Those
+        pools must not be reported.
         """
         self.clear()
         self._resized = lambda *_: None
 
     def count(self, more_candidates: int = 0) -> None:
-        """Report the change in the numbers of pools and candidates to ``resized``.
+        """Tell the ``resized`` callback how much this cache has grown or shrunk.
 
-        A cached destination without a pool counts as one pool.
+        The callback gets the change in the number of pools, and ``more_candidates``,
+        the change in the number of candidates. A cached destination that has no pool
+        counts as one pool.
         """
         before, self._count = self._count, max(len(self._pools), len(self.callee.kept))
         if more_candidates or self._count != before:
             self._resized(self._count - before, more_candidates)
 
     def can_restart(self) -> bool:
-        """True if the balancers can be recreated without making picks less fair.
+        """True if the balancers' state can be discarded without skewing the picks.
 
-        That holds only for round robin, which starts at a random instance.
+        That is the case only if all balancers use round robin, because a new
+        round-robin balancer starts at a random instance.
         """
         return all(policy == ROUND_ROBIN for _, _, policy in self._balancers)
 
@@ -280,9 +285,10 @@ class ServicePools:
         return pool
 
     def balancer(self, side: PickPool, policy: str) -> tuple[BalancingPolicy, Pool]:
-        """Return a pool's balancer for ``policy``, and the candidates for it.
+        """Return the balancer that picks from a pool, and the candidates to give it.
 
-        ``side`` is a whole pool, or the pool's ``near`` or ``far`` part.
+        ``side`` is the pool to pick from: a whole pool, or its ``near`` or ``far``
+        part. ``policy`` is the name of the load balancing strategy.
         """
         found = side.balancers.get(policy)
         if found is not None:
@@ -320,7 +326,8 @@ class ServicePools:
         return min(MAX_BALANCERS, max(LEAST_BALANCERS, fitting))
 
     def _drop_balancers(self) -> None:
-        # Drop all balancers at once, because any of them may still be cached in a pool.
+        # Pools cache references to the balancers, and any balancer may still be cached
+        # that way. So drop all balancers at once, and clear the caches of all pools.
         self._balancers.clear()
         for pool in self._pools.values():
             for side in filter(None, (pool, pool.near, pool.far)):

@@ -46,10 +46,11 @@ def groups_to_try(
     *,
     is_retry: bool,
 ) -> Iterator[tuple[Destination, Group, bool]]:
-    """Yield each destination and group to try, in order, with a flag.
+    """Yield the groups of instances that a call should try, in order.
 
-    The flag is True if the group's instances may be tried again, even if an earlier try
-    of this call has already reached them.
+    Each item is ``(destination, group, may_repeat)``. If ``may_repeat`` is True, the
+    call may also go to an instance of the group that one of its earlier tries has
+    already reached.
     """
     passed: list[tuple[Destination, Group]] = []
     for at in found:
@@ -70,24 +71,31 @@ def groups_to_try(
 
 
 class ExpectedRetries:
-    """Decides whether a pick that excludes an address is a retry.
+    """Tells retries apart from first tries, for picks that exclude an address.
 
-    Some callers exclude an address on every pick, even on a first try. So after each
-    bad call to an address, only one pick that excludes the address counts as a retry.
-    Threads need no lock: at worst, a race counts one try as the wrong kind.
+    A caller that retries asks the pick to exclude the address that has just failed. But
+    some callers exclude an address on every pick, even on a first try. So each bad call
+    to an address lets only one later pick that excludes this address count as a retry.
+
+    Threads need no lock: at worst, a race mistakes a first try for a retry, or the
+    reverse.
     """
 
     def __init__(self) -> None:
         self._counts: dict[str, int] = {}
 
     def add(self, address: str) -> None:
-        """Expect the retry of a call to this address."""
+        """Record a bad call to this address, so that one retry is now expected."""
         if len(self._counts) >= MAX_ADDRESSES:
             self._counts.clear()
         self._counts[address] = min(self._counts.get(address, 0) + 1, MAX_EXPECTED)
 
     def take(self, excluded: Iterable[str]) -> bool:
-        """Return whether a pick that excludes these addresses is an expected retry."""
+        """True if a pick that excludes these addresses counts as a retry.
+
+        It does if ``add`` has recorded a bad call to one of them. Each recorded call is
+        used up by one pick.
+        """
         for address in excluded:
             if count := self._counts.get(address):
                 self._counts[address] = count - 1

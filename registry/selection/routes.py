@@ -21,8 +21,9 @@ from registry.support.names.leader_tag import LEADER
 _POINTS = 100_000
 _unpack = Struct(">Q").unpack
 
-# The number that identifies an extra share in a release's split. This share holds the
-# remote instances whose version is not named in the split.
+# Shares are identified by their index in the split. This value stands for an extra
+# share that exists during a canary release. It holds the instances in other datacenters
+# whose version the split does not name.
 UNNAMED = -1
 
 
@@ -37,9 +38,11 @@ class Risk(IntEnum):
 
 
 class Split:
-    """How a route divides its calls. A route with a subset has one share of 100 %.
+    """Divides the calls of one route into shares, such as 90 % and 10 %.
 
-    A *share* is a position in ``subsets`` and ``pcts``, or ``UNNAMED``.
+    Each share has a subset of the instances and a percentage. A route that names one
+    subset instead of a split has a single share of 100 %. In the code, ``share`` is an
+    index into ``subsets`` and ``pcts``, or ``UNNAMED``.
     """
 
     def __init__(self, service: str, number: int, route: Route) -> None:
@@ -53,15 +56,17 @@ class Split:
         self._borders = list(accumulate(self.pcts[: self.in_use[-1]]))
         self._point_of = points_of(service, b"split")
         *named, last = self.subsets
-        # A release writes its split in this order: old versions, canary, retired
-        # versions, and a final share for any version at 0 %.
+        # Recognize the split of a canary release by its form. A release writes one
+        # share per version, in this order: old versions, canary, retired versions. It
+        # then adds a last share that has 0 % and names no version.
         self.is_release = not self.pcts[-1] and all(
             one.version and replace(one, version="") == last for one in named
         )
         self.is_for_leader = all(LEADER in self.subsets[s].tags for s in self.in_use)
-        # If a share has no instances, its calls go to the first share in
-        # ``substitutes`` that has instances. A release names only the versions in this
-        # datacenter, so UNNAMED covers any other versions that other datacenters run.
+        # ``substitutes`` is the order of fallbacks: if a share has no instances, its
+        # calls go to the first of these shares that has some. A release names only the
+        # versions that run in this datacenter. So the extra share UNNAMED is added for
+        # the versions that only other datacenters run.
         unnamed = [UNNAMED] if self.is_release else []
         self.substitutes = (0, *unnamed, *range(1, len(self.subsets)))
 
@@ -75,18 +80,20 @@ class Split:
     def retires(self, version: str) -> bool:
         """True if a version is meant to get no calls, as after a rollback.
 
-        A version that appeared after a release began is not retired, since it is about
-        to get a share.
+        During a release, only a version that the split names can be retired. Any other
+        version has appeared since the release began, and is about to get a share.
         """
         if any(self.subsets[share].version in ("", version) for share in self.in_use):
             return False
         return not self.is_release or any(s.version == version for s in self.subsets)
 
     def risk(self, share: int) -> Risk:
-        """Estimate a share's risk from its size or position in the split.
+        """Guess whether a share's version is proven, a canary, or retired.
 
-        A split does not say which share is the canary. So if an old version gets only a
-        part of the calls, it may be mistaken for a canary.
+        A split does not say which share is the canary. In a release's split, the canary
+        is taken to be the last share above 0 %. In any other split, it is taken to be
+        the smallest share. So an old version that gets only a part of the calls may be
+        mistaken for a canary.
         """
         if share == UNNAMED:
             return Risk.PROVEN
@@ -129,10 +136,10 @@ class RouteTable:
 
 
 def ordinary_split(routes: Sequence[Route]) -> Split:
-    """Return the split for calls that match no condition.
+    """Return the split of the default route, which has no ``match`` conditions.
 
-    Do not call ``draw`` on the result: it lacks the service's name, and so would hash
-    routing keys differently.
+    Do not call ``draw`` on the result. This split is built without the service's name,
+    which is part of the hash, so it would send routing keys to the wrong shares.
     """
     found = (Split("", n, route) for n, route in enumerate(routes) if not route.match)
     return next(found, UNROUTED)

@@ -43,7 +43,11 @@ def fractions_of(
 
 
 def weight_of(registration: Registration, strategy: str) -> float:
-    """Return an instance's effective weight. 0 means that it is in reserve."""
+    """Return an instance's weight, as this load balancing strategy treats it.
+
+    A weight of 0 means that the instance is a reserve, which is used only if the others
+    cannot be.
+    """
     weight = registration.weight
     if strategy in _IN_TURN:
         return 1 if weight else 0

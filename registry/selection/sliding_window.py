@@ -20,9 +20,10 @@ from registry.selection.results import OK
 from registry.state.catalog.commands import Counts
 from registry.state.catalog.policies.policy import Window, WindowType
 
-# How many reporters are tracked by name. The limit is doubled for reporters with
-# failures, because a broken caller that is counted under OTHERS would escape the cap on
-# its weight.
+# A *reporter* is a client that reports calls. A window counts this many reporters
+# separately, and all further ones together as OTHERS. For reporters with failures, the
+# limit is twice as high. The reason is that ``fair_total`` can limit the influence of a
+# broken caller only if that caller is counted separately.
 MAX_REPORTERS = 16
 # The name under which all further reporters are counted together.
 OTHERS = "others"
@@ -109,7 +110,11 @@ class SlidingWindow:
         self.first_s = self.last_s = -math.inf
 
     def add_success(self, reporter: str, now_s: float) -> None:
-        """Like ``add``, but faster, since nearly every call is a success."""
+        """Count one successful call.
+
+        This is a faster version of ``add``. It exists because nearly every call is a
+        success.
+        """
         last = self._buckets[-1] if self._buckets else None
         part = last.by_reporter.get(reporter) if last else None
         if not (last and part) or self.consecutive or self._is_over(last, now_s):
@@ -124,9 +129,9 @@ class SlidingWindow:
 
     def add(self, reporter: str, counts: Counts, now_s: float) -> None:
         """Count one reporter's calls."""
-        # Replicas send their buffered successes only when they learn of a first
-        # failure. Those successes are older than the run of failures, so they must not
-        # end it.
+        # Replicas buffer successes, and send them only once they learn of a failure. So
+        # these old successes (``are_old``) arrive after a streak of failures has begun,
+        # although they happened before it. They must not end the streak.
         if counts.are_old and now_s < self.row_began_s + LATE_S:
             self.consecutive += counts.trailing
             self.consecutive_connect += counts.trailing_connect
@@ -222,8 +227,10 @@ class SlidingWindow:
 
     def _count_in_a_row(self, counts: Counts) -> None:
         failures = counts.errors + counts.connect_errors
-        # ``trailing`` counts the failures at the end of this batch. If the batch has
-        # more failures than that, another client's call has succeeded between them.
+        # A success ends the streak of failures, and a new streak begins with
+        # ``trailing``, the failures at the end of this batch. If the batch has more
+        # failures than ``trailing``, there was a success between them, even if ``ok``
+        # is 0. That success was another client's call.
         if counts.ok or counts.trailing < failures:
             self.consecutive = counts.trailing
         else:
@@ -273,7 +280,11 @@ class SlidingWindow:
         del self._buckets[:expired]
 
     def _within_size(self) -> list[Totals]:
-        """Return each reporter's part of the last ``size`` calls."""
+        """Return each reporter's totals for the last ``size`` calls only.
+
+        The buckets may hold more calls than that. The excess is subtracted from the
+        oldest bucket, in the same proportion for each reporter.
+        """
         excess = sum(bucket.calls for bucket in self._buckets) - self._window.size
         parts = {reporter: replace(total) for reporter, total in self._sums.items()}
         if excess > 0:

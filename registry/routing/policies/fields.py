@@ -129,8 +129,9 @@ def struct(
         }
         if len(mistakes) > before:
             return None
-        # Do not pass values that equal their defaults: msgspec omits a default from the
-        # encoding only if it is the very same object.
+        # Leave out the values that equal their defaults, so that the struct holds the
+        # default objects themselves. When msgspec encodes the struct, it omits a field
+        # only if its value is the default object. An equal value is not enough.
         made = made_as(**{k: v for k, v in taken.items() if v != defaults[k]})
         mistakes += [f"{path}.{c}" if path else c for c in conflicts(made)]
         return made
@@ -145,8 +146,9 @@ def _with_default(field: Field[Any], default: object) -> Field[Any]:
     if default is None:
         schema = {"anyOf": [schema, {"type": "null"}]}
     elif isinstance(default, str | int | float | tuple) and default not in ("", ()):
-        # Nested objects get no default in the schema, because each of their fields
-        # shows its own default.
+        # Show the default of this simple field in the JSON schema. A field that is a
+        # nested object does not get here. It needs no default, because each of its own
+        # fields shows one.
         schema = {**schema, "default": msgspec.to_builtins(default)}
     return replace(field, kind=Kind(field.kind.check, schema))
 

@@ -38,7 +38,12 @@ NONE = 0
 
 @dataclass(frozen=True, slots=True)
 class PolicyWritten:
-    """A policy change that took effect, with its log position and its log index."""
+    """The result of a successful change of a policy.
+
+    ``position`` is the log position that identifies the new policy, or 0 for the
+    default policy. ``index`` is the Raft index of the log entry that holds the command.
+    One entry can hold several commands, each with its own position.
+    """
 
     position: int
     index: int

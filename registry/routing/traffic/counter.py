@@ -92,7 +92,8 @@ ROWS_AT_ONCE = 200
 
 _SUCCESS = (Tries(1),)
 
-# An item of a command, and the number of its calls.
+# One service's counts, ready to go into a ``NoteVersions`` command, and the number of
+# calls that these counts cover.
 _Item = tuple[ServiceCounts | InstanceCounts, int]
 
 
@@ -118,7 +119,7 @@ class _Pending[K](msgspec.Struct, gc=False):
 
 
 class _Batch:
-    """The items of one command."""
+    """The counts that will be written to the log in one ``NoteVersions`` command."""
 
     def __init__(self) -> None:
         self.versions: list[ServiceCounts] = []
@@ -182,8 +183,9 @@ class CallCounter:
     def forget(self, name: str) -> None:
         """Drop a service's unwritten counts, to free memory.
 
-        The version counts stay while the service has instances, as every replica needs
-        them for its verdicts.
+        The counts by instance are always dropped. The counts by version are kept while
+        the service has instances, because every replica needs them to judge whether a
+        version is good or worse than the others.
         """
         name = ServiceName(name)
         if rows := self._instances.pop(name, None):
@@ -250,9 +252,10 @@ class CallCounter:
     def _add_first(
         self, total: VersionTries, key: Key, step_ms: int, first: Sequence[Tries]
     ) -> None:
-        # Count by instance only if the policy has routes. Those counts are needed only
-        # to show that a version is good, and that matters only if a route gives the
-        # version a share of the calls.
+        # The first tries are also counted by group of instances, but only if the policy
+        # has routes. These counts by group are needed only to reach the verdict that a
+        # version is good. That verdict matters only if a route gives the version a
+        # share of the calls.
         has_routes = self._catalog.policies.in_force(key[0]).routes
         group = group_of(key, step_ms) if has_routes else None
         shown = self._catalog.shown(key)
@@ -327,9 +330,10 @@ class CallCounter:
         return len({one.registration.version for one in instances}) > 1
 
     def _new_instance(self, key: Key, version: str, calls: int) -> VersionCounts:
-        """Create and return the counts of an instance.
+        """Create and return an object that counts the calls to one instance.
 
-        Beyond MAX_PENDING, the returned object is not stored, so its calls are lost.
+        If too many instances already have unwritten counts (see MAX_PENDING), the
+        object is returned but not stored. The calls that are added to it are then lost.
         """
         name, counts = key[0], VersionCounts(version)
         if self._instance_count >= MAX_PENDING * (1 + self._is_released(name)):
@@ -442,8 +446,8 @@ class CallCounter:
             await self._context.propose(command)
         except NotReplicated:
             return False
-        # The command may be in the log. Do not send it again, as no call may count
-        # twice.
+        # After any other error, the command may or may not have reached the log. Drop
+        # the batch, because sending it again could count its calls twice.
         except RegistryError:
             self._dropped_of_versions += batch.version_calls
             self._dropped_of_instances += batch.instance_calls

@@ -43,9 +43,13 @@ from registry.support.bounded_map import BoundedMap
 # that share falls below END_SHARE.
 BEGIN_SHARE, END_SHARE = 0.9, 0.7
 MIN_DURATION_MS, MIN_ERRORS = 60_000, 10
-# An outage needs one of two things. Either callers other than the worst caller have had
-# MIN_OTHER_ERRORS errors. Or MIN_FAULT_SHARE of the errors are clearly the service's
-# fault (5xx responses, hangs and timeouts).
+# Failed calls count as an outage only if they do not seem to be one caller's fault. So
+# one of these must hold:
+#
+# - Apart from the caller with the most errors, the callers have had at least
+#   MIN_OTHER_ERRORS errors together.
+# - At least MIN_FAULT_SHARE of the errors are clearly the service's fault (5xx
+#   responses, hangs and timeouts).
 MIN_OTHER_ERRORS, MIN_FAULT_SHARE = 3, 0.25
 # A call's report reaches the log within this time, including the delays in the client
 # and in the replica.
@@ -58,8 +62,9 @@ WORKED_WITHIN_MS = 900_000
 # A streak of failures ends after this time without any reported call.
 SILENCE_MS = 180_000
 JUDGE_EACH_MS = 5_000
-# Hung calls count as having replaced the successes if the successes have fallen to
-# FALLEN_SHARE of their usual rate, and the hung calls have grown by GROWN_FACTOR.
+# Hung calls cause an outage only if they have taken the place of the usual successes.
+# That is assumed if the successes have fallen to FALLEN_SHARE of their usual rate, and
+# the hung calls exceed GROWN_FACTOR times their usual rate.
 FALLEN_SHARE, GROWN_FACTOR = 0.25, 2
 # Overdue calls count as stuck once no call has succeeded for STUCK_MS. If at least
 # MIN_STUCK calls are stuck, the service has an outage.
@@ -121,9 +126,11 @@ class FailingCalls:
         return self.waits[service].since_ms if is_stuck else 0
 
     def stuck(self, service: str, now_ms: int, least_ms: int = STUCK_MS) -> int:
-        """Return the mean number of waiting overdue calls since the last success.
+        """Return how many overdue calls to a service are waiting, on average.
 
-        The result is 0 until the calls have been overdue for ``least_ms``.
+        A call is overdue if it has waited far longer than usual for its response. The
+        average is taken over the time in which calls have been overdue and no call has
+        succeeded. The result is 0 until that time has reached ``least_ms``.
         """
         wait = self.waits.get(service)
         if wait is None or _is_over(wait, now_ms):
@@ -132,18 +139,19 @@ class FailingCalls:
         return round(wait.total_ms / span_ms) if span_ms >= least_ms else 0
 
     def follow_waits(self, at_ms: int, counts: CallCounts, *, has_worked: bool) -> None:
-        """Update a service's overdue calls from one batch of a caller's counts.
+        """Update the record of a service's overdue calls from one batch of counts.
 
-        ``has_worked`` is True if any successful call of the service is known. Once
-        other calls succeed, an old call that still waits is ignored, as it may only be
-        stuck on a dead connection.
+        ``has_worked`` is True if any call to the service is known to have succeeded. In
+        that case, a call that became overdue earlier and is merely still waiting does
+        not start a new record. Other calls succeed, so that call may just be stuck on a
+        dead connection.
         """
         service = counts.key[0]
         if wait := self.waits.get(service):
-            # A success always restarts the timer of the ``_Wait`` record. But it
-            # removes the record only if no call has become overdue within LAG_MS.
-            # Otherwise the success may be a late report from before that call became
-            # overdue.
+            # If this batch has a success, start measuring the time without successes
+            # from zero again. Also remove the record, unless a call became overdue
+            # within the last LAG_MS. Reports can be that late, so the success may have
+            # happened before that call became overdue.
             if has_passed := counts.calls > counts.errors + counts.given_up:
                 wait.since_ms, wait.total_ms = at_ms, 0.0
             if _is_over(wait, at_ms) or (
@@ -227,9 +235,10 @@ def _judge(
         streak.failing_ms = at_ms
     hangs = at_ms - streak.passed_ms >= MIN_DURATION_MS
     if hangs and any(one.hung or one.timeouts for one in samples):
-        # A caller that waits forever sends no more reports, so the service has looked
-        # healthy until now. Therefore assume that the failures began at the time of the
-        # last success.
+        # No call has succeeded for a minute, and calls hang or time out. A caller that
+        # is waiting for a response sends no more reports, so the service has looked
+        # healthy although it was already failing. Therefore assume that the failures
+        # began at the time of the last success.
         streak.failing_ms = min(streak.failing_ms, streak.passed_ms)
     if not (hangs := hangs or _have_replaced_successes(callers, at_ms, usual)):
         samples = [replace(one, hung=0, timeouts=0) for one in samples]
@@ -252,7 +261,11 @@ def _judge(
 def _have_replaced_successes(
     callers: list[Rounds], at_ms: int, usual: Usual | None
 ) -> bool:
-    """True if, in the last minute, hung calls have replaced the usual successes."""
+    """True if calls that used to succeed now seem to hang instead.
+
+    That is the case if the last minute had far fewer successes than usual, and far more
+    hung calls than usual.
+    """
     if usual is None:
         return False
     last = [c for rounds in callers for at, c in rounds if at_ms - at < MIN_DURATION_MS]
@@ -262,9 +275,11 @@ def _have_replaced_successes(
 
 
 def _sample(rounds: Rounds, first_ms: int) -> CallCounts:
-    """Sum up a caller's latest calls since ``first_ms``.
+    """Add up one caller's latest calls, going back no further than ``first_ms``.
 
-    The sum covers at least LAG_MS, so that it includes the counts of every replica.
+    The sum goes back until it has SAMPLE_CALLS calls and also covers LAG_MS. Each
+    replica writes its own batches for the caller, so a shorter time could miss the
+    batches of some replicas.
     """
     last_ms, last = rounds[-1]
     sample = CallCounts(last.key)
@@ -281,9 +296,10 @@ def _sample(rounds: Rounds, first_ms: int) -> CallCounts:
 
 
 def _common_share(samples: list[CallCounts]) -> float:
-    """Return the share of bad calls, in total or averaged over the callers.
+    """Return the share of bad calls among all callers of a service.
 
-    The result is the lower of these two values.
+    The share is calculated in two ways: over all calls together, and as the mean of
+    each caller's own share. The lower value is returned.
     """
     if not (samples := list(filter(_telling, samples))):
         return 0.0
@@ -292,10 +308,11 @@ def _common_share(samples: list[CallCounts]) -> float:
 
 
 def hanging(counts: CallCounts) -> int:
-    """Count the calls that hung or are overdue.
+    """Count the calls that hung or are overdue, without counting a call twice.
 
-    A call that is both counts once. An overdue call that has timed out is left out, as
-    it already counts as an error.
+    A call may be reported as overdue while it waits, and again as hung when its caller
+    gives up. So the result is the larger of the two counts, not their sum. Timeouts are
+    subtracted from the overdue calls, because they already count as errors.
     """
     return max(counts.hung, counts.overdue - counts.timeouts)
 

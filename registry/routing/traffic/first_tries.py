@@ -14,11 +14,12 @@ from registry.routing.traffic.latencies import add_sample
 from registry.selection.results import GROUPS
 from registry.state.catalog.commands import Key, TryCounts, VersionTries
 
-# A new version or a new instance is not blamed for being slow during this warm-up time.
+# How long a new version or a new instance may take to warm up. During this time, its
+# slow calls do not count against it.
 WARM_UP_MS = 30_000
-# A prime modulus that mixes the bits of a CRC. The mixing is needed because a CRC is
-# linear: with only its low bits, the same instances would share a group in every step
-# of a release.
+# ``group_of`` takes a CRC modulo this prime, so that all bits of the CRC affect an
+# instance's group. The low bits alone would not do: a CRC is a linear function, so the
+# same instances would end up in a group together in every step of a release.
 _MIX = 65_521
 
 
@@ -55,7 +56,11 @@ def add_kinds(total: TryCounts, more: Tries | TryCounts) -> None:
 
 
 def add_tries(own: VersionTries, tries: Tries, instance_group: int | None) -> None:
-    """Add first tries to a version's totals, and to their group of instances."""
+    """Add the counts in ``tries`` to the totals of one version.
+
+    ``instance_group`` is the group that the called instance is hashed into (see
+    ``group_of``). Unless it is None, the counts are also added to that group.
+    """
     add_kinds(own.total, tries)
     if not tries.has_status:
         own.without_status += tries.calls - tries.errors - tries.given_up

@@ -1,9 +1,11 @@
 """The calls of each version and instance in the last minute, from all replicas.
 
 A *round* is one batch of counts that a replica has written for a service. Few rounds
-are ever read, so they are kept encoded. If a round was written late, the delay is added
-to its time. The reason is that the next round may be just as late, and the call rate
-must not fall in the meantime.
+are ever read, so they are kept encoded.
+
+A round is written late if it had to wait for room in the log. Its timestamp is then
+moved forward by that delay, so that its calls count as recent for longer. The next
+round may be just as late, and the call rate must not fall until that round arrives.
 """
 
 from collections import defaultdict
@@ -102,8 +104,9 @@ class LastMinute(Listener):
     round.
     """
 
-    # The memory budget may evict only services without instances. If it evicted a
-    # running service, that service would seem to have had no calls.
+    # When memory is short, counts may be dropped here only for services that have no
+    # instances. If the counts of a running service were dropped, that service would
+    # seem to have had no calls.
     evictable_up_to = Worth.DOWN
 
     def __init__(self, context: ReplicaContext) -> None:
@@ -112,7 +115,11 @@ class LastMinute(Listener):
         self._versions, self._instances = _Rounds(), _Rounds()
 
     def restored(self) -> None:
-        """Discard all counts, as skipped log entries would make the rates wrong."""
+        """Discard all counts after the catalog was restored from a snapshot.
+
+        The replica has skipped the log entries that the snapshot covers. Their counts
+        are missing, so the call rates would be wrong.
+        """
         self._versions, self._instances = _Rounds(), _Rounds()
 
     def versions_counted(self, command: NoteVersions) -> None:
@@ -188,8 +195,9 @@ class LastMinute(Listener):
                 failed[address] = failed.get(address, 0) + count + given_up
         ranked = [(-n, a, v) for v, failed in errors.items() for a, n in failed.items()]
         sums = {(a, v): _Sum(_NO_KEY) for _, a, v in sorted(ranked)[:limit]}
-        # For each instance's rate, use the time window of all calls to the instance's
-        # version, because a single instance may be called rarely.
+        # A call rate is the number of calls divided by a time span. Take that span from
+        # the batches of the instance's whole version, not only from those in which the
+        # instance appears, because a single instance may be called rarely.
         weighted = (
             each
             for version, found in rounds.items()

@@ -91,9 +91,10 @@ class Calls(NamedTuple):
 
 
 class BadCalls(NamedTuple):
-    """One caller's calls to a service, in a time when the calls have gone bad.
+    """The counts of a caller whose calls to a service have begun to go bad.
 
-    The counts begin when the calls began to go bad, but at most one minute ago.
+    A call is bad if it failed, hung or was slow. The counts cover the time since the
+    trouble began, but no more than about the last minute.
     """
 
     # When the calls began to go bad. 0 if that time is earlier than this replica's
@@ -125,8 +126,8 @@ class Counted(NamedTuple):
 class TrafficMeter(Listener):
     """Counts each caller's calls, and sums up the counts from all replicas."""
 
-    # The memory budget may not evict services whose calls fail, as alerts need their
-    # counts.
+    # When memory is short, the counts of a service are not dropped while its calls
+    # fail, because alerts need those counts.
     evictable_up_to = Worth.RUNNING
 
     def __init__(self, context: ReplicaContext, sleep: Sleep = asyncio.sleep) -> None:
@@ -139,8 +140,10 @@ class TrafficMeter(Listener):
         # The counts that wait to be written, oldest first. They include those that did
         # not fit into the last round.
         self._unsent: dict[tuple[DependencyKey, int], CallCounts] = {}
-        # For each recent command that is kept in memory: its time, and the lists in
-        # ``_heard`` that hold the command's counts.
+        # One entry for each recent ``NoteTraffic`` command, oldest first. An entry has
+        # the command's time, and the lists in ``_heard`` to which its counts were
+        # added. It is used to remove those counts again when the command becomes too
+        # old.
         self._kept: deque[tuple[int, list[list[Counted]]]] = deque()
         self._kept_counts = 0
         self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
@@ -218,9 +221,10 @@ class TrafficMeter(Listener):
                 if context.catalog.state_of(service) is ServiceState.UNKNOWN:
                     continue
                 key = naming.key(service, client, is_direct=True)
-                # Callers that share a token count as one caller. But keep separate
-                # counts for the first address that uses the token. They show whether
-                # only one of those callers is broken.
+                # Callers that share a token count as one caller. But the calls from the
+                # first address that uses the token are counted separately from the
+                # rest. Comparing the two parts shows whether just one of these callers
+                # is broken.
                 source = 0
                 if has_sources and key[1] == TOKEN and key not in tokens:
                     tokens.add(key)
@@ -250,7 +254,11 @@ class TrafficMeter(Listener):
         return tuple([self._unsent.pop((one.key, one.source)) for one in items])
 
     def restored(self) -> None:
-        """Discard all counts, as skipped log entries would make the rates wrong."""
+        """Discard the recent counts after the catalog was restored from a snapshot.
+
+        The replica has skipped the log entries that the snapshot covers. Their counts
+        are missing, so the call rates would be wrong.
+        """
         self._kept.clear()
         self._kept_counts = 0
         self._heard.clear()
@@ -482,7 +490,11 @@ def mean_ms(total_ms: int, calls: int) -> int:
 
 
 def recent_ms(now_ms: int) -> range:
-    """Return the range of times at which recent counts can have been written."""
+    """Return the timestamps for which a batch of counts is treated as recent.
+
+    The range begins a little over a minute ago. It ends a minute in the future, because
+    the clock of the replica that wrote the batch may be ahead.
+    """
     return range(now_ms - COMPLETE_MS - WINDOW_MS + 1, now_ms + WINDOW_MS)
 
 
@@ -554,11 +566,14 @@ def per_second(found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS) ->
 def weights_of(
     found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS
 ) -> list[float]:
-    """For each batch of counts, return how much one of its calls adds to the rate.
+    """Return one factor per batch, which turns its calls into calls per second.
 
-    Each batch covers its own time span, and any part of that span outside the window is
-    ignored. While callers may defer their reports of successes, the window ends
-    DEFER_MS earlier.
+    The call rate is the sum of each batch's calls times its factor. The rate is
+    measured over a time window. If only a part of a batch's time span lies in that
+    window, only that part of its calls counts.
+
+    While callers are allowed to delay their reports of successes, the latest counts are
+    incomplete. The window then ends DEFER_MS earlier.
     """
     spans = [(at_ms, c.span_ms + c.deferred_ms) for at_ms, c in found]
     end_ms = now_ms - COMPLETE_MS

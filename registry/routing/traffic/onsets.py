@@ -21,12 +21,13 @@ MAX_ONSETS = 20_000
 KEPT_MS = 3_600_000
 # The usual share of bad calls is a moving average with this half-life.
 HALF_LIFE_MS = 300_000
-# A usual share of bad calls below LEAST_SHARE is treated as LEAST_SHARE. Once the usual
-# share has reached MOST_SHARE, it cannot rise clearly any more, so no new onset is
-# detected.
+# The *usual share* is the share of a dependency's calls that have been bad so far. It
+# is raised to LEAST_SHARE if it is lower. If it has reached MOST_SHARE, there is no
+# room left for a clear rise, so no new onset is detected.
 LEAST_SHARE, MOST_SHARE = 0.001, 0.7
-# The share of bad calls has clearly risen if a higher share explains the calls e^8
-# (about 3,000) times better than the usual share does.
+# The score above which a rise in the share of bad calls counts as clear. At this score,
+# the observed calls are e^8 (about 3,000) times more likely with a higher share of bad
+# calls than with the usual share.
 CLEAR_SCORE = 8.0
 
 
@@ -38,7 +39,8 @@ class _Level(Struct, gc=False):
     # The numbers of all calls and of bad calls. Both decay with HALF_LIFE_MS.
     calls: float = 0.0
     bad: float = 0.0
-    # The CUSUM score for a rise in the share of bad calls, and when that rise began.
+    # ``score`` adds up the evidence that the share of bad calls has risen (CUSUM; see
+    # ``_evidence``). ``rising_ms`` is when the score last began to grow from 0.
     score: float = 0.0
     rising_ms: int = 0
 
@@ -75,10 +77,12 @@ class Onsets:
 
 
 def _evidence(usual: float, calls: int, bad: float) -> float:
-    """Return the log-likelihood ratio for a clear rise in the share of bad calls.
+    """Return how strongly a batch suggests that the share of bad calls has risen.
 
-    The ratio says how much better a clearly higher share explains these calls than the
-    ``usual`` share does.
+    The batch has ``calls`` calls, of which ``bad`` were bad. The result is positive if
+    that is more likely with a clearly higher share than with the ``usual`` share, and
+    negative if it is less likely. It is the logarithm of the ratio of these two
+    likelihoods.
     """
     usual = max(usual, LEAST_SHARE)
     higher = min(0.95, 2 * usual + 0.1)

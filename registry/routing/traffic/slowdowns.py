@@ -29,8 +29,9 @@ from registry.wire.times import time_of
 FACTOR, FLOOR_MS = 4, 250
 MIN_CALLS, MIN_DURATION_MS = 10, 90_000
 # KEPT_MS has two uses. First, a caller is forgotten after this long without a call.
-# Second, when a slowdown begins, the usual latency is frozen for this long, even if it
-# had been measured for only a minute.
+# Second, for this long after a slowdown begins, calls are compared with the usual
+# latency from before the slowdown. That holds even if this usual latency is based on
+# only a minute of calls.
 KEPT_MS = 1_800_000
 
 
@@ -66,9 +67,9 @@ class Slowdowns(Listener):
         for counts in command.items:
             pace = self._paces.pop(counts.key, None)
             if pace is None and self._traffic.usual.of(counts.key[0]) is None:
-                # The service has no usual latency to compare with yet. Storing no entry
-                # also saves memory: the memory budget could not evict the entries of
-                # short-lived services.
+                # Skip this caller, because its service has no usual latency to compare
+                # with yet. Skipping also saves memory: the memory budget cannot evict
+                # entries from ``_paces``, so those of short-lived services would stay.
                 continue
             if pace is None or command.at_ms - pace.at_ms > KEPT_MS:
                 pace = _Pace(command.at_ms)
@@ -80,9 +81,9 @@ class Slowdowns(Listener):
 
     def _follow(self, pace: _Pace, counts: CallCounts, at_ms: int) -> None:
         if at_ms - pace.since_ms > KEPT_MS:
-            # Refresh the usual latency, unless a slowdown began recently. The traffic
-            # meter may already have included this batch of counts in the usual latency,
-            # but including it makes little difference.
+            # Fetch the service's current usual latency, except in the first KEPT_MS of
+            # a slowdown. That value may already include the batch that is judged below,
+            # but one batch makes little difference.
             usual = self._traffic.usual.of(counts.key[0])
             pace.usual_ms = usual.p95_ms if usual else 0.0
         balance = pace.balance + _excess(counts.latencies, pace.usual_ms)
@@ -116,7 +117,10 @@ class Slowdowns(Listener):
         return Slowness(p95_ms, first.usual_ms, time_of(first.since_ms))
 
     def calls(self, key: DependencyKey) -> BadCalls | None:
-        """Return one caller's calls if they have become slow, even if only just now."""
+        """Return the counts of one caller's calls if they have become slow, or None.
+
+        Unlike ``of``, this does not require that the slowdown has lasted for a while.
+        """
         if (pace := self._paces.get(key)) is None or not pace.since_ms:
             return None
         latencies = self._traffic.last_minute(key[0], [key]).latencies

@@ -45,7 +45,11 @@ def with_default_route(policy: Policy, route: Route | None) -> Policy:
 
 
 def without_split(policy: Policy) -> Policy:
-    """Remove the split between versions, but keep its other conditions."""
+    """Return a policy whose default route no longer splits calls by version.
+
+    If all shares of the split had other conditions in common, such as a tag, the
+    default route keeps those conditions.
+    """
     if (split := split_of(policy)) is None:
         return policy
     route = None if split.conditions == Subset() else Route(subset=split.conditions)

@@ -76,7 +76,10 @@ class _History(Struct, gc=False):
 
 
 class UsualCalls:
-    """The histories of the services that have had a successful call."""
+    """Learns what is usual for the calls to each service.
+
+    A service gets a history when its first successful call is reported.
+    """
 
     def __init__(self) -> None:
         self.histories = BoundedMap[str, _History](MAX_SETBACKS)
@@ -98,8 +101,8 @@ class UsualCalls:
             return
         history.passed += passed
         history.hung += counts.hung + counts.timeouts
-        # The latencies include those of failed calls, so add them only if more calls
-        # passed than failed.
+        # The batch's histogram mixes the latencies of successful and failed calls. So
+        # use it for the usual latency only if more calls succeeded than failed.
         if passed > counts.errors:
             add_latencies(history.latencies, counts.latencies)
         least_ms = PERIOD_MS if history.periods else FIRST_PERIOD_MS

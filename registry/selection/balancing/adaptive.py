@@ -47,28 +47,32 @@ NOISE_S = 0.005
 # passed, and that other instances have had TRIAL_AFTER_CALLS calls. These trial calls
 # are unrelated to those of circuit breakers.
 TRIAL_AFTER_S, TRIAL_AFTER_CALLS = 12.0, 30
-# An untracked pick does not count in the load, and its result may never be reported. So
-# up to this many untracked picks per instance count as calls in flight, until the
-# result of a later pick arrives.
+# The registry does not count the call of an untracked pick as running, and the call's
+# result may never be reported. So this strategy remembers up to this many such picks
+# per instance by itself. It treats them as calls in flight until the result of a later
+# pick arrives.
 MAX_UNREPORTED = 32
-# Costs decay only when results arrive. So all records are reset once this many picks
-# have been made without any result. Only the picks beyond an instance's MAX_UNREPORTED
-# are counted.
+# An instance's cost decays only when results arrive. If callers stop reporting, the old
+# costs would stay. So all records are reset after this many picks without any result. A
+# pick counts toward this limit only if its instance already has MAX_UNREPORTED picks
+# without a result.
 FORGOTTEN_AFTER = 100
 # The success rate is a moving average over about this many calls.
 RATE_CALLS = 16
-# The rate of bad calls is a moving average over about this many calls. With fewer, a
-# few unlucky calls would override the weights.
+# The rate of bad calls is a moving average over about this many calls. With a shorter
+# average, a few chance failures would make an instance look bad, and the calls would no
+# longer be divided by weight.
 BAD_RATE_CALLS = 32
 # If two instances' rates of successes or of bad calls differ by less than this, the
 # difference is ignored as noise.
 RATE_NOISE = 0.2
-# The mean latency is taken over this many calls. If it were only 8 calls, a single
-# outlier would override the instances' weights.
+# The mean latency is taken over this many calls. With only 8 calls, a single very slow
+# call would make an instance look bad, and the calls would no longer be divided by
+# weight.
 MEAN_CALLS = 16
-# An instance's weight determines how many call results to expect for it. Once
-# SILENT_AFTER of the expected results are missing, the instance counts as silent, which
-# means that it may hang.
+# An instance is *silent* if results keep arriving for other instances, but not for this
+# one. Such an instance may be hanging. It counts as silent once it should have had more
+# than this many results, judging by its weight.
 SILENT_AFTER = 8
 # An instance with a success rate below this is considered to refuse nearly all calls.
 MIN_RATE = 0.1
@@ -199,25 +203,30 @@ class Adaptive(BalancingPolicy):
         for rank, record in zip(ranks[1:], others, strict=True):
             id, size = pool.ids[rank], pool.weights[rank] / pool.weights[ranks[0]]
             if is_silent or first.is_worse_than(record):
-                # The instance that was drawn first looks bad, but may only be busy. So
-                # the other instance takes the call only if it has a minimum success
-                # rate.
+                # The instance that was drawn first looks bad, but it may only be busy.
+                # So the other instance may take the call only if that instance is not
+                # itself refusing nearly all calls.
                 is_rival = record.success_rate >= min(least_rate, MIN_RATE)
             else:
                 is_rival = record.success_rate >= least_rate and (
                     size >= 1
-                    # An instance with a lower weight competes if the instance that was
-                    # drawn first has too much load for its own weight.
+                    # The other instance has a lower weight (``size`` < 1). It competes
+                    # if the first instance is clearly busier, even after allowing for
+                    # the difference in weight.
                     or (calls + first.bad) * size > load(id) + record.bad + 1
-                    # The lighter instance also competes by chance, so that nearly equal
-                    # weights behave like equal weights.
+                    # It also competes at random, and the closer the two weights are,
+                    # the more often it does. That way, nearly equal weights behave like
+                    # equal weights.
                     or self._random() < size**3
                 )
             if is_rival:
                 yield rank
 
     def _is_silent(self, pool: Pool, rank: int) -> bool:
-        """True if this instance's picks get no results, while other picks do."""
+        """True if this instance was picked, but results arrive only for the others.
+
+        Such an instance may be hanging; see SILENT_AFTER.
+        """
         record = self._record(pool.ids[rank])
         missed = (self._calls - record.at_call) * pool.weights[rank] / pool.sums[-1]
         return missed > SILENT_AFTER and bool(record.picked_s)

@@ -7,7 +7,9 @@ from registry.selection.balancing.policy import BalancingPolicy, Load, Pool, Ran
 # Stale heap entries are removed once the heap has this many entries per candidate.
 SLACK = 4
 
-# A heap entry: load / weight, the number of the candidate's last pick, and its rank.
+# A heap entry for one candidate. It has three values: the candidate's load divided by
+# its weight, when it was last picked (as a running count of picks), and its index in
+# ``pool.ids``.
 Entry = tuple[float, int, int]
 
 

@@ -84,7 +84,8 @@ class Pool:
         weights = tuple([self.candidates[place].weight for place in self.places])
         if 0.0 < weights[0] < math.inf:
             return weights
-        return (1.0,) * len(weights)  # No candidate has a valid weight.
+        # No candidate has a positive, finite weight, so treat all as equal.
+        return (1.0,) * len(weights)
 
     @cached_property
     def ranks(self) -> dict[str, int]:

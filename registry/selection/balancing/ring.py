@@ -35,14 +35,16 @@ from struct import Struct
 # The number of points on the ring for each id. With 16 points, the routing keys would
 # hardly be spread more evenly, and sorting would take a third longer.
 POINTS = 12
-# The number of probes per routing key. One digest holds this many 32-bit numbers.
+# Each routing key is hashed to this many positions on the ring, called *probes*. A
+# probe is a 32-bit number, and one BLAKE2b digest is just long enough for all of them.
 PROBES = 16
 # The minimum weight, relative to the heaviest id. Lower weights are raised to this
 # minimum, because larger differences make the search slow. Raising a weight in this way
 # is the only case in which one id's weight can affect unrelated routing keys.
 LIGHTEST = 1 / 16
-# This limit lets a 32-bit position and its id's number fit in one float. Floats sort
-# three times as fast as pairs.
+# The most ids on one ring. Each point is stored as one float: the whole part is its
+# 32-bit position, and the fraction says which id owns it. With this limit, both parts
+# fit into the float. Floats sort three times as fast as pairs would.
 MAX_IDS = 1 << 20
 
 _SIZE = float(1 << 32)
@@ -100,7 +102,11 @@ class Ring:
     def _weighted_owner(
         self, nearest: int, gaps: Iterable[tuple[float, float]], gap: float
     ) -> int:
-        """Return the number of the id with the smallest distance / weight."""
+        """Find the id that owns a routing key when the weights are not all equal.
+
+        That is the id with the smallest distance from a probe, divided by the id's
+        weight. The result is its index among the sorted ids.
+        """
         points, weights, heaviest = self._points, self._weights, self._heaviest
         owner, best = nearest, int(gap) / weights[nearest]
         # Beyond this distance, even the heaviest id cannot be better.

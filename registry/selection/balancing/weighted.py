@@ -84,9 +84,9 @@ class Weighted(BalancingPolicy):
         total = pool.sums[-1]
         turns = [min(total / pool.weights[rank], _LONGEST) for rank in ranks]
         ahead = [kept.get(pool.ids[rank], 0.0) for rank in ranks]
-        # Shift all start times, so that on average the candidates are neither ahead of
-        # their fair number of picks nor behind it. Otherwise some candidates would
-        # always be picked late.
+        # After a change of pool, the candidates together may be ahead of their fair
+        # number of picks, or behind it. Shift the start times of all turns so that this
+        # evens out. Otherwise some candidates would always be picked late.
         surplus = sum(ahead)
         releases = [
             one * turn - surplus for one, turn in zip(ahead, turns, strict=True)
@@ -98,7 +98,10 @@ class Weighted(BalancingPolicy):
         heapify(self._waiting)
 
     def _progress(self) -> dict[str, float]:
-        """Return how many picks each candidate is ahead of its share, from -1 to 1."""
+        """Return how far each candidate is ahead of its fair number of picks.
+
+        The values range from -1 (one pick behind) to 1 (one pick ahead).
+        """
         if self._pool is None:
             return {}
         ids = self._pool.ids

@@ -165,9 +165,10 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
     # Ignored before schema 9. With ``by_check``: the id of each failing check, and the
     # start of its response body. These replace the stored bodies.
     bodies: tuple[tuple[str, str], ...] = ()
-    # Only with a failed check: the wall time of the last probe that passed, or 0. The
-    # instance may have died at any time after that, and a replacement may already have
-    # started. Ignored before schema 15.
+    # Set only if a check has failed: the wall time of the last probe that passed, or 0
+    # if unknown. The catalog needs this time because the instance may have died at any
+    # moment since then, and its replacement may already have started. Ignored before
+    # schema 15.
     alive_ms: int = 0
 
 
@@ -187,21 +188,26 @@ class ReportCheck(Command, frozen=True, gc=False, tag="report_check", kw_only=Tr
 
 
 class CheckExpiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A result of a named check that the leader has found to be overdue."""
+    """One named check whose timeout has run out, as the leader has found.
+
+    See ``ExpireChecks`` for the two kinds of timeouts.
+    """
 
     service_id: ServiceId
     check_id: str
-    # The log position of the overdue result. The expiry is refused if the stored result
-    # has another position. Registering again gives each result a new position, so this
-    # also detects a replaced registration.
+    # The log position of the check's last result, as the leader saw it. If the stored
+    # result now has another position, it is newer, and the expiry is refused.
+    # Registering again gives each result a new position, so the expiry is also refused
+    # if the registration was replaced.
     position: int
 
 
 class ExpireChecks(Command, frozen=True, gc=False, tag="expire_checks", kw_only=True):
-    """Apply the timeouts of named checks.
+    """Act on named checks whose timeout has run out.
 
-    A report that is too old becomes a failure, and a check that has failed for too long
-    ends its registration. An item is refused if its check has a newer result.
+    There are two kinds of timeouts. If no result was sent for a TTL check in time, the
+    check becomes failing. If a check has been failing for too long, its registration is
+    removed. An item is refused if its check has got a newer result in the meantime.
     """
 
     schema: int = SchemaOf.named_checks
@@ -332,10 +338,12 @@ class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
 
 
 class Forget(Command, frozen=True, gc=False, tag="forget", kw_only=True):
-    """Remove a limited number of records that are older than position ``before``.
+    """Remove a batch of old records that the catalog no longer needs.
 
-    This covers ended registrations, and drains whose address has no instance. Since
-    schema 11 it also covers the records of callers and outages.
+    A record is old if it dates from before the log position ``before``. This covers
+    ended registrations, and drains whose address has no instance. Since schema 11 it
+    also covers the records of callers and outages. ``handlers.forget`` has the full
+    list.
     """
 
     schema: int = SchemaOf.own_checks
@@ -362,7 +370,8 @@ class Trim(Command, frozen=True, gc=False, tag="trim", kw_only=True):
 
     schema: int = SchemaOf.trimming
     records: Past
-    # The minimum number of records to keep. This makes a repeated command harmless.
+    # The command never reduces the number of records below this. So it does no harm if
+    # the same command is applied twice.
     keep: int
     at_ms: int
 
@@ -512,9 +521,11 @@ class Respell(Command, frozen=True, gc=False, tag="respell", kw_only=True):
 
 
 class Separation(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A registration from before schema 9 that must become a separate instance.
+    """One registration that ``Separate`` turns into an instance of its own.
 
-    Its client identifies instances by id.
+    Before schema 9, all registrations of a service at one address shared an instance.
+    This registration needs its own, because its client tells instances apart by id, not
+    by address.
     """
 
     service_id: ServiceId
@@ -560,9 +571,9 @@ class Unrenewed(
 class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     """What a sync process reports about itself and its source."""
 
-    # The kind of source. An empty kind marks a placeholder: an administrator has
-    # removed ``client`` from this sync, and that client may not use the sync's name for
-    # a while.
+    # The kind of source that the sync reads. It is empty if an administrator has
+    # removed the sync. The report is then only a placeholder, which keeps the token
+    # ``client`` from using the sync's name again for a while.
     kind: str
     # The name of the process.
     holder: str
@@ -589,8 +600,9 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     # Schema 12: the services that the sync's token may register. Empty if unknown. Like
     # ``unrenewed``, this is set by the replica that receives the report.
     rights: tuple[str, ...] = ()
-    # Schema 12: True if the sync has expired, and at that time had no copies left, or
-    # only drained ones. The catalog sets this field.
+    # Since schema 12: True if the sync has expired, and had no copies to lose at that
+    # time, except perhaps drained ones. The sync does not set this field: the catalog
+    # does.
     ended_empty: bool = False
     # Only with ``is_partial``: True if the sync has no copies from the unreadable part
     # of the source.
@@ -608,9 +620,10 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
-    """Store a sync's report.
+    """Store the report in which a sync process says how it is doing.
 
-    If a different process sent the previous report, a new term of the sync begins.
+    If the previous report came from a different process, the sender takes over the
+    sync. That begins a new *term*, the first number of the sync's ``Fence``.
     """
 
     schema: int = SchemaOf.syncs
@@ -651,9 +664,9 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
     # operators can see that it expired.
     removes_record: bool
     at_ms: int
-    # Schema 12: if True, the sync itself does not end. Instead, the command ends the
-    # sync's copies in the services that its token may no longer register. Among those,
-    # it ends only the copies that were last renewed by the report at log position
+    # Since schema 12: if True, the sync keeps running, and only some of its copies end.
+    # These are the copies that meet two conditions: the sync's token may no longer
+    # register their service, and they were last renewed by the report at log position
     # ``expected``.
     only_unrenewed: bool = False
 
@@ -689,7 +702,8 @@ class Dependency(
     """One caller of one service."""
 
     key: DependencyKey
-    # One of the addresses from which the caller has made lookups; may be empty.
+    # An address from which this caller has looked up the service. If the caller has
+    # used several addresses, this is one of them. It may be empty.
     address: str
     ways: tuple[str, ...]
     seen_ms: int
@@ -711,9 +725,10 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
 
     schema: int = SchemaOf.outages
     replica: str
-    # For compare-and-set: the log position of this replica's previous NoteCallers. It
-    # is 0 if the catalog stores no continuously active callers for this replica. The
-    # command is refused as stale if the value does not match.
+    # The log position of this replica's previous NoteCallers command. The command is
+    # refused as stale if the catalog has stored another position (compare-and-set). The
+    # value is 0 if the catalog has no steady callers for this replica; see
+    # ``steady_ms``.
     expected: int
     # One timestamp for all callers that this replica has marked as continuously active
     # ("steady"): each of them has made a lookup at or after this time. 0 means unknown.
@@ -728,24 +743,27 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
 
 
 class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
-    """Hide an outage or lost instances that an operator has acknowledged."""
+    """Stop showing a service's outage or its lost instances.
+
+    An operator sends this command to acknowledge the problem.
+    """
 
     schema: int = SchemaOf.outages
     name: ServiceName
-    # Identifies what the operator dismisses:
+    # Identifies the problem that the operator dismisses. The value depends on the case:
     #
-    # - For an outage: the log position at which the outage began.
-    # - For a name that no service has: 0.
-    # - For a service without an outage (since schema 12): the position of the service's
-    #   last failure, or 0 to end an election that has no leader.
+    # - If the service has an outage, it is the log position at which the outage began.
+    # - If callers look up a name that no service has, it is 0.
+    # - If the service has no outage (since schema 12), it is the log position of the
+    #   service's last failure. Or it is 0, to end an election that has no leader.
     expected: int
     at_ms: int
 
 
 class NoteLooks(Command, frozen=True, gc=False, tag="note_looks", kw_only=True):
-    """Count lookups that found no instance toward a service's outage.
+    """Record that lookups of these services have found no instance.
 
-    One such lookup does not make a service count as down, but several do.
+    One such lookup is not enough to make a service count as down, but several are.
     """
 
     schema: int = SchemaOf.service_states
@@ -764,11 +782,13 @@ class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
     # removes the expectation.
     instances: int | None
     at_ms: int
-    # Schema 13: this command must replace an expectation with this number of instances.
-    # None means that the service must have no expectation yet.
+    # Since schema 13, for compare-and-set: the expected number of instances that this
+    # command replaces, or None if no number is set yet. The command is refused if the
+    # stored number is neither this one nor the new one.
     was: int | msgspec.UnsetType | None = msgspec.UNSET
-    # If True, the command may use the reserve above the limit on expectations. That
-    # reserve is for clients that have few expectations.
+    # The catalog limits how many services can have an expected number of instances. A
+    # small reserve above that limit is kept for clients that have set few such numbers.
+    # If True, this command may use the reserve.
     uses_reserve: bool = False
 
 
@@ -815,12 +835,14 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     longest_ms: int = 0
     # The errors by their status, or by another result such as "timeout".
     results: dict[str, int] = {}
-    # Tells apart unnamed callers that share a token. It is the hash of one caller's
-    # address, or 0 for the combined counts of all other callers with that token.
+    # Callers that share a token and have no name of their own all have the same
+    # ``key``. To tell them apart, one of them is counted separately, with the hash of
+    # its address in this field. The others are counted together, with 0.
     source: int = 0
-    # Callers may delay their reports of successes. This is the average delay: how long
-    # before the start of the counted period (``span_ms``) the calls began. The value is
-    # never 0 while callers are allowed to delay their next reports.
+    # Callers may delay their reports of successes, so the counted calls can be older
+    # than the period ``span_ms``. This field says how long before that period the calls
+    # began, on average. It is never 0 while callers are allowed to delay their next
+    # reports.
     deferred_ms: int = 0
 
 
@@ -842,8 +864,9 @@ class VersionCounts(msgspec.Struct, gc=False, array_like=True):
     # calls, so the counts can be fractions. The log stores them as whole numbers, which
     # take less space.
     latencies: dict[int, int | float] = {}
-    # The sum of the squared weights of the latency samples. It is needed to calculate
-    # the effective sample size.
+    # Each sampled latency has a weight: the number of calls that it represents. This is
+    # the sum of the squares of those weights. It is needed to calculate how many
+    # independent samples the histogram is worth (the effective sample size).
     squares: int | float = 0
     # Calls that the caller gave up on; they are not included in ``calls``. Always 0
     # before schema 14.

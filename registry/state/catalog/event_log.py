@@ -57,10 +57,11 @@ FAILOVER = "failover"
 
 
 class EventLog(Store):
-    """The event log.
+    """Holds the catalog's events until a leader has logged and stored them.
 
-    Invariant: ``entries`` is empty while ``shipped`` is NEVER_SHIPPED. Later it holds
-    only events after the position ``shipped``.
+    Invariant: ``entries`` is empty while log shipping is off (``shipped`` is
+    NEVER_SHIPPED). Once it is on, ``entries`` holds only the events after the log
+    position ``shipped``.
     """
 
     def __init__(self, *, max_events: int) -> None:

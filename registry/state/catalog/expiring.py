@@ -31,7 +31,10 @@ class Retention(IntEnum):
 
 
 class Timed(Protocol):
-    """A record whose retention period, ``term``, began at its ``position``."""
+    """A record that expires.
+
+    It is kept for the time ``term``, counted from when the log reached ``position``.
+    """
 
     @property
     def position(self) -> int: ...
@@ -63,10 +66,11 @@ class ExpiringMap[Record: Timed]:
             yield from records.items()
 
     def put(self, name: ServiceName, record: Record) -> None:
-        """Store a record as the newest one with its retention period.
+        """Store a service's record, replacing any previous one.
 
-        If it replaces a record with the same log position and retention, it takes that
-        record's place in the order instead.
+        The record goes to the end of the group for its retention period, as the newest.
+        But if the previous record has the same log position and retention period, the
+        new record takes its place in the group.
         """
         former, term = self.entries.get(name), record.term
         if former and (former.position, former.term) != (record.position, term):

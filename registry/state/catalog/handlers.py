@@ -219,13 +219,14 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
 def _within_permissions(
     state: State, new: Registration, rights: tuple[str, ...]
 ) -> Registration:
-    """Protect the ids and names of other tokens' services from a new registration.
+    """Keep a new registration from taking another token's id or name.
 
-    ``rights`` lists the other services that the token may register. Any service that
-    the token may not register is protected in two ways. If a protected service has a
-    tombstone with the new registration's id, the tombstone is moved to an unused id.
-    And the returned registration is blocked from each name that a protected service had
-    first.
+    ``rights`` lists the other services that the registering token may register. Every
+    service that this token may not register is protected in two ways:
+
+    - If the new registration reuses the id of an ended registration of such a service,
+      the record of that ended registration (its tombstone) is moved to an unused id.
+    - The returned registration is blocked from each name that such a service had first.
     """
     ended = state.tombstones.ended.get(new.service_id)
     if ended and not matches((new.name, *rights), ended.registration.name):
@@ -249,16 +250,17 @@ def _digest(text: str) -> str:
 
 
 def _placed(state: State, registration: Registration, when: When) -> Registration:
-    """Return the registration in the form in which it is stored.
+    """Return the registration in the form in which the catalog stores it.
 
-    Since schema 6, the host gets its canonical spelling. Instances and drains that are
-    stored under the registration's own spelling are moved to the canonical one first,
-    so that an existing drain still applies.
+    Since schema 6, the host is stored in its canonical spelling. An instance or a drain
+    may still be stored under the spelling that this registration uses. Those are first
+    moved to the canonical spelling, so that an existing drain still applies.
 
     Since schema 9, a registration with annotations becomes an instance of its own
-    (``is_separate``), because only protocols that identify instances by id set
-    annotations. This also converts an older registration that a heartbeat revives after
-    the ``Separate`` commands of the upgrade have run.
+    (``is_separate``). Annotations are set only by protocols that tell instances apart
+    by id, not by address. This rule also covers an older registration that the
+    upgrade's ``Separate`` commands have missed, because a heartbeat revived it
+    afterwards.
     """
     if (
         registration.annotations
@@ -273,17 +275,19 @@ def _placed(state: State, registration: Registration, when: When) -> Registratio
     if target is key:
         return registration
     merging.respell(state, key, when)
-    # If the merged instance had too many registrations, the merge may have ended the
-    # registration with this id. Remove its tombstone, as the id is in use again.
+    # ``respell`` may have merged two instances. If they had too many registrations
+    # together, it has ended some, perhaps the previous one with this id. Remove the
+    # tombstone of that registration, because the id is now in use again.
     state.tombstones.ended.forget(registration.service_id)
     return replace(registration, host=target[1])
 
 
 def _stored(state: State, key: Key) -> Key:
-    """Return the key under which an address's instance or drain is stored.
+    """Return the key under which the instance or drain at an address is stored.
 
-    Since schema 6, that is the key with the canonical spelling of the host, unless
-    something is still stored under ``key`` itself.
+    Since schema 6, hosts are stored in their canonical spelling, so the host in ``key``
+    is converted. But if an instance or a drain is still stored under ``key`` as it is
+    spelled, ``key`` is returned unchanged.
     """
     drains = state.drains.entries
     if not state.rules.addresses_by_value or key in state.slots or key in drains:
@@ -345,12 +349,15 @@ def _full_for(
 
 
 def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bool:
-    """True if an exclusive Register is a repeat that must not evict other services.
+    """True if a registration is only returning to an address that it had before.
 
-    ``claim`` is the previous lease or tombstone with the same id. Since schema 9, the
-    result is True if that previous registration was at the same address, and either was
-    already exclusive or was evicted by another service. In both cases the services are
-    running side by side at the address, so all of them stay.
+    An exclusive Register normally ends the registrations of other services at its
+    address. Since schema 9, it does not if this function returns True.
+
+    ``claim`` is the lease or tombstone of the previous registration with the same id.
+    The result is True if that registration was at the same address, and either was
+    already exclusive or was ended by another service. Both cases show that the services
+    really run side by side at the address, so all of them stay.
     """
     if (
         claim is None
@@ -418,14 +425,22 @@ def _clear_address(
 
 
 def _take_back(state: State, service_id: ServiceId) -> None:
-    """Remove the tombstone of a returning registration, and restore its maintenance."""
+    """Clean up after an ended registration has become active again.
+
+    This removes its tombstone, the record that it had ended. If the tombstone has kept
+    a maintenance of the registration, that maintenance applies again.
+    """
     if (maintenance := state.tombstones.gone.maintenance.get(service_id)) is not None:
         state.drains.maintenance[service_id] = maintenance
     state.tombstones.gone.forget(service_id)
 
 
 def deregister(state: State, position: int, command: Deregister) -> Outcome:
-    """End a registration, or make sure that an expired one is not revived."""
+    """End a registration.
+
+    If the registration has already expired, a heartbeat could still revive it. After
+    this command, that is no longer possible.
+    """
     when = When(position, command.at_ms)
     service_id = command.service_id
     lease, gone = state.leases.get(service_id), state.tombstones.gone.get(service_id)
@@ -590,9 +605,9 @@ def report_check(state: State, position: int, command: ReportCheck) -> Outcome:
 
 
 def expire_checks(state: State, position: int, command: ExpireChecks) -> Outcome:
-    """Apply each check's timeout, unless the check has got a newer result.
+    """Act on named checks whose timeout has run out; see ``ExpireChecks``.
 
-    A result is newer if it arrived after the leader noticed the timeout.
+    A check is skipped if it has got a new result since the leader noticed the timeout.
     """
     when = When(position, command.at_ms)
     codes = [_expire_check(state, item, when) for item in command.items]
@@ -743,11 +758,14 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
 
 
 def _is_replaced(state: State, former: Registration) -> bool:
-    """True if another service has taken ``former``'s address exclusively since.
+    """True if another service has taken over the address of ``former``.
 
-    A heartbeat must not revive ``former`` in that case. The function compares
-    generations when the heartbeat arrives. That is cheaper than searching all expired
-    registrations on each exclusive Register.
+    That is the case if the other service has registered there with ``exclusive``, later
+    than ``former`` did. A heartbeat must then not revive ``former``.
+
+    This is checked when the heartbeat arrives, by comparing the registrations'
+    generations. That is cheaper than searching all expired registrations on each
+    exclusive Register.
     """
     name, host, port = key_of(former)
     newest_first = _at(state, host, port, is_newest_first=True)
@@ -786,9 +804,10 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
     others = (state.leases[i] for i in slot.ids if i != item.service_id)
     is_last = not lease.expired and all(other.expired for other in others)
     if keeps_checked and registration.is_probed and is_last:
-        # Keep the registration, but mark it unhealthy, because its check may pass
-        # again. Also advance ``renewed_at``. That voids a duplicate Expire, which a
-        # leader may have proposed before it saw this Expire.
+        # Keep the registration, because its check may pass again, but mark it
+        # unhealthy. Also set ``renewed_at`` to this command's position. A leader may
+        # have proposed a second Expire before it saw this one, and the newer
+        # ``renewed_at`` gets that duplicate refused.
         state.leases[item.service_id] = Lease(
             registration, when.position, lease.heartbeat_ms, lease.size_bytes, True
         )
@@ -805,7 +824,8 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
     state.remove(item.service_id, when, cause)
     gone = gone_of(lease, slot.status, cause, when)
     if not keeps_checked:
-        # Store the same tombstone that a snapshot of schema 1 would restore.
+        # This is an Expire of schema 1. Give the tombstone the position and cause that
+        # it would have if it were restored from a snapshot of schema 1.
         gone = replace(
             gone, position=registration.generation, cause=cause_texts.EXPIRED
         )
@@ -832,9 +852,9 @@ def forget(state: State, position: int, command: Forget) -> Outcome:
     registrations, drains whose address has no instance, callers, outages, unused claims
     on names, addresses that failovers avoid, and the histories of removed policies.
     """
-    # The outcome does not count the following removals. Outcomes must be equal on all
-    # replicas, but after an upgrade the replicas may remember different ended
-    # registrations.
+    # The outcome says how many records were removed, but it leaves out those of the
+    # next five calls. The outcome must be the same on all replicas, and after an
+    # upgrade the replicas may remember different ended registrations.
     state.tombstones.ended.forget_before(command.before, FORGOTTEN_AT_ONCE)
     state.outages.lapse_before(command.before, FORGOTTEN_AT_ONCE)
     state.callers.forget_before(command.before, FORGOTTEN_AT_ONCE, position)
@@ -966,7 +986,10 @@ def respell(state: State, position: int, command: Respell) -> Outcome:
 
 
 def separate(state: State, position: int, command: Separate) -> Outcome:
-    """Turn registrations from before schema 9 into separate instances."""
+    """Give each of these registrations an instance of its own.
+
+    Before schema 9, all registrations of a service at one address shared an instance.
+    """
     when = When(position, command.at_ms)
     codes = [_separate(state, item, when) for item in command.items]
     return Outcome(Code.OK, 0, tuple(codes))
@@ -1033,7 +1056,8 @@ def _has_own_status(state: State, lease: Lease) -> bool:
     if kind_of(slot.cause) in SAID:
         return len(slot.ids) == 1
     if registration.has_single_check:
-        # A check without a name stores no result to compare the status with.
+        # The result of a check without a name is not stored, so the status cannot be
+        # compared with it. Assume that the status comes from this check.
         return True
     results = state.results.entries.get(service_id, ())
     failing = named_checks.failing_probes(registration, results)
@@ -1088,9 +1112,10 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
 def _may_open(state: State, service: StoredService, key: Key) -> bool:
     """True if the policy allows one more instance to be ejected.
 
-    Breakers that an operator forced open do not count as ejections. Instances that a
-    rollback has unlisted count as healthy, because they are listed again once the other
-    instances have been ejected.
+    The policy limits the ejected instances relative to the healthy ones. Instances that
+    an operator has ejected by hand do not count toward that limit. Instances that were
+    taken off the list because their version was rolled back count as healthy, because
+    they are listed again once the other instances have been ejected.
     """
     policy = state.policies.in_force(service.name)
     ejected = service.ejected + (service.shown[key].status is Status.HEALTHY)

@@ -30,11 +30,13 @@ from registry.support.names.remote_names import is_remote
 # annotation holds the requested id. The annotation's key is stored in the log, so it
 # must never change.
 STANDS_FOR = "stands_for"
-# The key and value of an annotation on a machine's record, which says that the machine
-# has left. The leader removes such a record once it affects no instance.
+# An annotation (key and value) that marks a machine as having left. The machine's
+# record is kept while it still affects an instance. After that, the leader removes the
+# record.
 LEFT = ("machine.left", "true")
-# The annotations that are indexed, for finding registrations. An index of the field
-# ``machine`` would not be enough, because registrations from before schema 9 lack it.
+# The keys of the annotations by which registrations can be looked up; see
+# ``Annotated``. Indexing the field ``machine`` instead would miss the registrations
+# from before schema 9, which do not have that field.
 INDEXED = ("consul.origin", "consul.node", "consul.id", LEFT[0])
 # A query for the services at an address or host examines at most this many instances.
 MAX_AT_AN_ADDRESS = 1_000
@@ -203,20 +205,21 @@ class Addresses:
 
 
 def host_value(host: str) -> str:
-    """Return the same text for all spellings of a host or of a machine's name.
+    """Normalize a host or a machine's name, so that all its spellings are equal.
 
-    If ``former_canonical_host`` treats two hosts as equal, this function must do so
-    too. ``former_canonical_host`` ignores the letter case even of IPv6 zones, so the
-    result is put into lower case.
+    Two hosts that are equal by the older ``former_canonical_host`` must be equal here
+    too. That function ignores letter case everywhere, even in the zone of an IPv6
+    address (``%eth0``). So this function also puts its result into lower case.
     """
     return canonical_host(host).lower()
 
 
 class Substitutes:
-    """An index from a requested id to the registrations that got another id instead.
+    """Finds registrations by the id that they asked for but did not get.
 
-    No command handler reads this index, so adding it needed no new schema. It omits the
-    copies from other datacenters.
+    A registration gets a substitute id if a service of another token already uses the
+    requested one; see STANDS_FOR. The index omits the copies from other datacenters. No
+    command handler reads this index, so adding it needed no new schema.
     """
 
     __slots__ = ("ids",)

@@ -63,7 +63,8 @@ class CauseKind(StrEnum):
     CALLS = auto()
     # The cause is empty.
     NONE = auto()
-    # A newer version of the registry has written the cause.
+    # The cause's text is not recognized, because a newer version of the registry wrote
+    # it.
     UNKNOWN = auto()
 
 
@@ -151,7 +152,8 @@ _OF_BREAKERS = re.compile(
         for template in (*texts.BreakerCause, *texts.FORMER_BREAKER_CAUSES)
     )
 )
-# A long cause is truncated, perhaps in the middle of the service's name.
+# Matches "replaced: ADDRESS belongs to SERVICE now". If the last word is missing, the
+# cause was too long and was truncated, perhaps in the middle of the service's name.
 _REPLACED = re.compile(rf"{texts.REPLACED}(\S+) belongs to (\S+)( now)?")
 # A token's name contains no quotation mark, so the author's name ends at the next
 # quotation mark.
@@ -230,12 +232,18 @@ def quotes_result(cause: str, result: CheckResult) -> bool:
 
 
 def expired_with_check(cause: str) -> bool:
-    """True for an expiry that a passing check would have prevented."""
+    """True if the cause is the lease expiry of a registration that has a check.
+
+    For such a registration, either a heartbeat or a passing check renews the lease.
+    """
     return cause.startswith(texts.EXPIRED_WITH_CHECK)
 
 
 def is_from_machine(cause: str, record: Instance) -> bool:
-    """True if an instance's cause comes from this machine record."""
+    """True if an instance got this cause from the machine on which it runs.
+
+    ``record`` is the catalog's entry for that machine.
+    """
     return cause == texts.of_machine(record.registration.machine[0], record.cause)
 
 

@@ -53,8 +53,8 @@ CRASHED = "crashed: "
 PORT_CLOSED = "port_closed: "
 REPLACED = "replaced: "
 RESPELLED = "the same address as "
-# In a snapshot of schema 1, each tombstone's cause is just this prefix, with nothing
-# after it.
+# The prefix of the causes of expired leases. It is also used on its own: a snapshot of
+# schema 1 gives this cause to each tombstone (the record of an ended registration).
 EXPIRED = "lease_expired"
 EXPIRED_WITH_CHECK = "lease_expired: no heartbeat or passing check"
 SYNC_EXPIRED = "lease_expired: no report of the sync"

@@ -31,8 +31,9 @@ _CODES: tuple[Rewording, ...] = (
 )
 REWORDINGS: tuple[Rewording, ...] = (
     (texts.ALL_EXPIRED, "all registrations at this address have expired"),
-    # An operator may have given "time limit reached ..." as the reason for a drain.
-    # This row leaves the resulting cause unchanged, so that the drain is not shown as
+    # This row changes nothing, but keeps a later row from matching. An operator may
+    # give "time limit reached ..." as the reason for a drain. The cause then begins
+    # like that of a drain whose time is over, and the later row would show the drain as
     # having ended.
     (rf"({texts.TIME_IS_OVER} .)", "$1"),
     *_CODES,

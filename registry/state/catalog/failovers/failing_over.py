@@ -26,8 +26,9 @@ from registry.state.catalog.records import StoredService, When
 from registry.state.catalog.state import State
 from registry.support.names.remote_names import plain_name, remote_name
 
-# The lengths of the state's four lists of changes before a command is applied. The
-# entries beyond these lengths are the changes that this command has made.
+# The state appends each change to one of four lists; see ``marks_of``. ``Marks`` holds
+# the lengths of these lists before a command is applied. Afterwards, the entries beyond
+# those lengths are the changes that the command has made.
 Marks = tuple[int, int, int, int]
 
 
@@ -116,10 +117,11 @@ def _datacenter_for(state: State, name: ServiceName, now: Failover | None) -> st
 
 
 def _has_listing_spelling(state: State, name: ServiceName) -> bool:
-    """True if a service whose name differs only in letter case lists instances.
+    """True if another spelling of a service's name has listed instances.
 
-    Instances that are blocked from the name do not count. Otherwise a token that may
-    register only ``Shop`` could prevent the failover of ``shop``.
+    For example, the instances of ``Shop`` keep ``shop`` from failing over. But
+    instances do not count if they are blocked from the shared name. Otherwise a token
+    that may register only ``Shop`` could prevent the failover of ``shop``.
     """
     services = map(state.services.get, state.claims.spellings_of(name))
     return any(
@@ -249,7 +251,11 @@ def _announce(
 
 
 def _touch(state: State, failover: Failover, index: int | None) -> None:
-    """Drop the service's cached view, and set its index unless ``index`` is None."""
+    """Mark a failed-over service as changed.
+
+    This drops the cached view of its instances. It also stores ``index`` as the log
+    index of the service's last change, unless ``index`` is None.
+    """
     for service in (failover.empty, state.services.get(failover.empty.name)):
         if service is not None:
             service.index = service.index if index is None else index

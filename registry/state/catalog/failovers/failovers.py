@@ -109,11 +109,13 @@ class Failover:
         return StoredFailover(self.datacenter, self.since_ms, self.empty.index)
 
     def bars(self, copy: Registration | None = None) -> tuple[Bar, ...]:
-        """Return the names that a stand-in is blocked from.
+        """Return the names under which lookups must not find a stand-in.
+
+        A stand-in is *blocked* from a name if that name belongs to another service in
+        this datacenter. Nothing is blocked if the cluster runs without tokens.
 
         ``copy`` is the stand-in's registration. If it is None, the result has the names
-        that every stand-in is blocked from. A stand-in is blocked from the names of
-        other services in this datacenter, unless the cluster runs without tokens.
+        that every stand-in is blocked from.
         """
         link = self._links.get(link_name(self.datacenter))
         if link is not None and not link.report.client:
@@ -137,7 +139,11 @@ class Failover:
         self._renamed.pop(service_id, None)
 
     def forget_all(self) -> None:
-        """Drop all cached stand-ins, as their blocked names may have changed."""
+        """Drop all cached stand-ins, so that they are built again.
+
+        Each stand-in stores the names that it is blocked from, and those may have
+        changed.
+        """
         self._renamed.clear()
 
     def at(self, source: StoredService, key: Key) -> list[Instance]:
@@ -158,7 +164,7 @@ class Failover:
         ]
 
     def crowds(self, source: StoredService) -> dict[Key, tuple[Instance, ...]]:
-        """Return the stand-ins by address, where an address has several."""
+        """Map each address that has several stand-ins to those stand-ins."""
         keys = ((self.empty.name, host, port) for _, host, port in source.crowds)
         found = {k: tuple(self.at(source, k)) for k in keys if k in self.addresses}
         return {key: crowd for key, crowd in found.items() if len(crowd) > 1}

@@ -75,7 +75,10 @@ class VacatedAddresses(Store):
             self.services_at.remove(key[1:], key[0])
 
     def follow_undrain(self, key: Key) -> None:
-        """Remove an undrained address's record, unless its instance was lost."""
+        """Update the store after the drain of an address has ended.
+
+        The address no longer counts as vacated, unless its instance was also lost.
+        """
         _, is_lost = self.entries.get(key, (0, False))
         if not is_lost:
             self.drop(key)
