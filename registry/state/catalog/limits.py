@@ -51,8 +51,9 @@ MAX_METADATA_STRING_LENGTH = 1_024
 # The most bytes that a registration's metadata may take, as UTF-8 JSON.
 MAX_METADATA_BYTES = 8_192
 MIN_METADATA_INTEGER = -(2**63)
-# The integer range of msgpack, from the smallest int64 to the largest uint64. Floats
-# are held to the same range, because JSON cannot tell a larger integer from a float.
+# Integers in metadata must fit into msgpack, whose range goes from the smallest int64
+# to the largest uint64. Floats must be in the same range, because in JSON an integer
+# outside this range cannot be told from a float.
 MAX_METADATA_INTEGER = 2**64 - 1
 
 # The maximum length of a label, such as the zone or the version.
@@ -114,11 +115,12 @@ MAX_LEFT_TAGS_OF_SERVICE = 256
 # count.
 GONE_FOR_S = 86_400.0
 
-# One exclusive Register ends at most this many registrations of other services at its
-# address, which takes some milliseconds. The next exclusive Register ends more.
+# A Register command with ``exclusive`` set ends the registrations of other services at
+# its address. One command ends at most this many, which takes some milliseconds. If any
+# are left, the next exclusive Register at that address ends more.
 MAX_CLEARED = 100
-# An exclusive Register examines at most this many registrations. It skips those that
-# agree to share their address.
+# To find the registrations that it must end, an exclusive Register examines at most
+# this many. It does not end those that have set ``shares_address``.
 MAX_LOOKED_AT_TO_CLEAR = 1_000
 
 MAX_SYNCS = 5_000

@@ -104,12 +104,14 @@ class Listener(ABC):
         return
 
     def vacated_changed(self, name: ServiceName) -> None:
-        """A remote instance changed at an address that this service has vacated.
+        """A remote instance has changed at an address that this service must avoid.
 
-        An address is vacated if the service's instance there was lost, or ended while
-        drained. Failovers avoid such addresses. This method is called only for services
-        whose policy has a failover. For those services, ``changed`` also gets each
-        address that becomes vacated or stops being vacated.
+        If a service's instance was lost, or ended while drained, its address is called
+        *vacated*. The service's failovers avoid remote instances at that address.
+
+        This method is called only for services whose policy has a failover. For those
+        services, ``changed`` is also called when an address becomes vacated or stops
+        being vacated.
         """
         return
 
@@ -124,12 +126,14 @@ class Listener(ABC):
         return
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        """Like ``changed``, for a listener that tracks instances, not addresses.
+        """The instances with these keys were added, changed or removed.
 
-        Besides the address keys, this call gets the keys of machine records and of
-        instances that are identified by their id (``SeparateKey``). That saves the
-        listener from examining all instances at an address. A key may belong to an
-        instance that does not exist.
+        This is the alternative to ``changed`` for a listener that tracks single
+        instances. ``keys`` has all the addresses that ``changed`` gets. It also has the
+        keys of changed machine records, and of changed instances that are identified by
+        their id (``SeparateKey``). So if several instances share an address, the
+        listener need not examine them all. A key may belong to an instance that does
+        not exist.
         """
         return
 
@@ -153,7 +157,10 @@ class Listener(ABC):
         return
 
     def renewed(self, command: Renew) -> None:
-        """Heartbeats or passed checks have arrived; some ids may be unknown."""
+        """Heartbeats or passed checks have arrived, to renew some leases.
+
+        The command may also contain ids that the catalog does not know.
+        """
         return
 
     def suspected(self, position: int, command: Suspect) -> None:
@@ -348,7 +355,10 @@ class CatalogMachine:
                     listener.vacated_changed(name)
 
     def free_some(self) -> bool:
-        """Free a part of the replaced states. Return True if more is left."""
+        """Free a part of the old states that restoring snapshots has left behind.
+
+        Returns True if more is left to free.
+        """
         if self._replaced and self._replaced[0].discard(_FREED_AT_ONCE):
             self._replaced.popleft()
         return bool(self._replaced)
@@ -389,9 +399,10 @@ class CatalogMachine:
         self._adopt(reader.finish())
 
     def _adopt(self, restored: State) -> None:
-        # If the snapshot has older schema rules than the current state, keep the
-        # current rules, because listeners read the catalog before ``agreed`` is called
-        # again.
+        # The restored state may have the rules of an older schema than the one that the
+        # cluster has agreed on. ``agreed`` sets the rules again later, but the
+        # listeners read the catalog before that. So in that case, keep the current
+        # rules.
         if restored.rules.schema < self._state.rules.schema:
             restored.rules = self._state.rules
         restored.events.logs_registrations = self._state.events.logs_registrations

@@ -25,8 +25,8 @@ class Code(IntEnum):
     UNCHANGED = 6
     TOO_MANY_REGISTRATIONS = 7
     TOO_MANY_SERVICES = 8
-    # A heartbeat brought an expired registration back: a success with a new
-    # generation.
+    # A success: a heartbeat has brought an expired registration back. The registration
+    # has a new generation (the log position at which it was created).
     REVIVED = 9
     TOO_MANY_BYTES = 10
     NOT_DRAINED = 11

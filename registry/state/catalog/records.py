@@ -88,9 +88,11 @@ class Slot(
 
 
 class SeparateSlot(Slot, frozen=True, gc=False):
-    """The slot of a registration that is an instance of its own (``is_separate``).
+    """The stored form of an instance that consists of one ``is_separate`` registration.
 
-    It is stored in the same format as any other slot.
+    Such a registration does not share an instance with the other registrations at its
+    address, so the instance's key includes its id. Snapshots store it in the same
+    format as any other ``Slot``.
     """
 
     @property
@@ -153,7 +155,11 @@ class Crowd:
 
 
 def _rank(key: InstanceKey, instance: Instance) -> _Rank:
-    """The instance with the lowest rank represents its address."""
+    """Return a sort key for choosing which instance to show for a shared address.
+
+    The lowest key wins: healthy instances come first, then the elected leader, then the
+    newest instance.
+    """
     is_ill = instance.status is not Status.HEALTHY
     return is_ill, not instance.is_elected, -instance.registration.generation, key
 

@@ -59,12 +59,14 @@ class SchemaOf:
     addresses_by_value = _Rule(
         6, "one instance for all spellings of an address, such as fd00::a and [FD00::A]"
     )
-    # The CLI of version 0.1.0 cannot read snapshots of this schema or later. A snapshot
-    # that this old CLI downloads therefore no longer counts as a backup.
+    # The CLI of version 0.1.0 cannot read snapshots of this schema or later. So if that
+    # old CLI downloads a snapshot, the registry no longer records the download as a
+    # backup.
     snapshots_outgrow_first_release = _Gate(6)
-    # A lenient check is one whose failure does not override heartbeats. Before schema
-    # 6, a lenient check is stored as an ordinary check. In schemas 6 and 7 it is
-    # dropped instead. For later schemas, see ``lenient_checks``.
+    # A check is *lenient* if an instance that fails it stays healthy as long as it
+    # sends heartbeats. Such checks cannot be stored before schema 8 (see
+    # ``lenient_checks``). Before schema 6, a lenient check is stored as an ordinary
+    # check. In schemas 6 and 7, it is left out of the registration.
     no_strict_stand_in = _Gate(6)
 
     named_checks = _Gate(
@@ -88,9 +90,10 @@ class SchemaOf:
     )
     # Machines have records, and a registration can name its machine.
     machines = _Rule(9)
-    # Two running services can stay at one address, even if one of them registered as
-    # exclusive and so evicted the other: a heartbeat revives the evicted registration.
-    # A registration can also set ``shares_address`` to avoid eviction.
+    # Two running services can share an address, even if one registers as exclusive. An
+    # exclusive registration still ends the other service's registration at that
+    # address, but a heartbeat brings the ended registration back. A registration can
+    # also set ``shares_address``, so that it is not ended in the first place.
     address_sharing = _Rule(9)
     # The native API accepts `checks` in a registration, and check results in a
     # heartbeat.
@@ -108,8 +111,9 @@ class SchemaOf:
     # After a drain or a maintenance, an instance's `since` is the time at which it was
     # listed again.
     since_follows_return = _Rule(9)
-    # A read through Consul's API merges services whose names differ only in letter
-    # case. The index of such a read also rises when a machine changes or one of those
+    # A read through Consul's API returns services such as `shop` and `Shop` together,
+    # since their names differ only in letter case. The index in the response, which
+    # blocking queries compare, then also rises when a machine changes or one of those
     # services is removed.
     consul_merged_reads = _Gate(9)
     # A Spring instance is stored under the id that Eureka would give it. Version 0.2.0
@@ -120,7 +124,8 @@ class SchemaOf:
 
     # Outages, callers and their traffic are recorded.
     outages = _Rule(11, "services that are down, and who calls whom")
-    # The end of a registration can say that its program has crashed.
+    # A command that ends a registration can say that the instance's program has
+    # crashed.
     crashes = _Rule(11)
 
     # A token cannot take over a name or a tombstone of another token's service.
@@ -143,8 +148,9 @@ class SchemaOf:
     # "no report yet". The registry uses that same text for a check that still awaits
     # its first report.
     any_note_fails = _Rule(12, "a check fails whatever its note says")
-    # A snapshot is marked with the agreed schema. Its header has the number of items in
-    # every section, so that an incomplete snapshot is detected.
+    # A snapshot records the schema that the cluster has agreed on. Its header also says
+    # how many items each section has, so that a reader notices if the snapshot is
+    # incomplete.
     counted_snapshots = _Rule(12, "an incomplete snapshot is refused")
     # The catalog records lost instances, repeated outages, and how many instances a
     # service should have. An outage no longer begins just because a drained instance
@@ -217,7 +223,8 @@ class SchemaOf:
     # another service had first. The service's index increases whenever such a block may
     # have changed, so that watchers notice.
     index_follows_bars = _Rule(13)
-    # A link's failover also begins when all healthy instances are ejected.
+    # A service also fails over to another datacenter if circuit breakers have ejected
+    # all its healthy instances.
     panic_fails_over = _Rule(13)
     # Every replica tells the links of other datacenters which instances have a version
     # that is rolled back or retired (``held_back``).
@@ -225,8 +232,9 @@ class SchemaOf:
     # A canary ``Release`` has the field ``old_instances``, which an older replica would
     # drop.
     release_counts_instances = _Gate(13)
-    # A batch of traffic counts may have an empty ``versions``, if all its calls were
-    # given up or rejected. An older replica would fail on such a batch.
+    # A service's traffic counts (``ServiceCounts``) may be written to the log with an
+    # empty list ``versions``. That happens if all the counted calls were given up by
+    # their callers, or were rejected. An older replica would fail on an empty list.
     rounds_without_calls = _Gate(13)
 
     # A policy can have the fields and the strategy named below. An older replica would
@@ -257,10 +265,9 @@ class SchemaOf:
     # A registration records its Kubernetes pod, and ends the registrations of other
     # pods at its address.
     pod_addresses = _Rule(15, "a dead pod's instance leaves when its address is reused")
-    # The recorded call counts include calls that are still waiting for a response, and
-    # may consist only of such calls. The counts are kept per caller, even if several
-    # callers share a token. A service can count as hanging even if a few of its calls
-    # succeed.
+    # Traffic counts include calls that are still waiting for a response, and are
+    # recorded even if there are no other calls. Callers that share a token are counted
+    # separately. A service can count as hanging even if a few of its calls succeed.
     overdue_calls = _Gate(15, "calls that hang are noticed without a timeout")
     # Callers may delay their reports of successful calls. Every replica can ask such
     # callers to report at once, and takes the age of a delayed report into account.

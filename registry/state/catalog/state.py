@@ -92,7 +92,11 @@ class State(Stores):
         self.concerned_while = [store.concerns_while for store in self.concerned]
 
     def limits_for(self, uses_reserve: bool) -> Limits:
-        """Return the catalog's size limits, with their reserves if those apply."""
+        """Return the catalog's size limits that apply to a command.
+
+        If the command has ``uses_reserve`` set, and the cluster's schema has reserves,
+        the cluster-wide limits are a little higher; see ``with_reserves``.
+        """
         has_reserve = uses_reserve and self.rules.reserves
         return with_reserves(self.limits) if has_reserve else self.limits
 
@@ -214,7 +218,12 @@ class State(Stores):
     def _others(
         self, slot: Slot, service_id: ServiceId, when: When
     ) -> tuple[ServiceId, ...]:
-        """Return the instance's other registrations, after making room for this one."""
+        """Return the ids of an instance's registrations, except ``service_id``.
+
+        The caller is about to add ``service_id`` to the instance. If that would exceed
+        the limit per instance, this method first ends the oldest registration, and
+        leaves it out of the result.
+        """
         ids = slot.ids
         if service_id in ids:
             return tuple([other for other in ids if other != service_id])
@@ -279,10 +288,11 @@ class State(Stores):
         return service
 
     def put_slot(self, slot: Slot) -> tuple[Instance | None, Instance]:
-        """Store a slot and derive the instance that readers see. Notify no listener.
+        """Store an instance's record (its slot), without notifying any listener.
 
-        The slot's service and leases must already be stored. Return the instance that
-        readers saw before (None if it is new), and the one that they see now.
+        This also computes the ``Instance`` that readers see. The instance's service and
+        leases must already be stored. Returns a pair: what readers saw before (None for
+        a new instance), and what they see now.
         """
         key, instance = slot.key, self._derived(slot)
         if is_machine(key):
@@ -310,7 +320,8 @@ class State(Stores):
         drain = drains.get(key) if drains else None
         if drain is not None:
             status, cause, since_ms = Status.DRAINING, drained(drain), drain.at_ms
-            if drain.left_at:  # The instance is back.
+            # ``left_at`` marks a drained address without an instance. It has one now.
+            if drain.left_at:
                 drains[key] = replace(drain, left_at=0)
         is_elected = False
         if (elections := self.elections.entries) and key[0] in elections:
@@ -325,9 +336,10 @@ class State(Stores):
         return instance
 
     def follow_release(self, name: ServiceName) -> None:
-        """Recompute which of a service's versions are unlisted by a rollback.
+        """Set up the hiding of rolled-back versions again, after a policy change.
 
-        Readers see the result only after ``relist``.
+        The service's canary release says which versions to hide. Readers see no change
+        until ``relist`` is called.
         """
         if former := self.unlistings.entries.pop(name, None):
             self.unlistings.due[name] = dict.fromkeys(former.hidden)
@@ -338,9 +350,11 @@ class State(Stores):
             self.unlistings.changing(name)
 
     def relist(self, when: When | None) -> None:
-        """Hide or relist instances of unlisted versions after a command.
+        """Update which instances of rolled-back versions are hidden from lookups.
 
-        ``when`` is None when this is called after loading a snapshot.
+        A command may have made it necessary to hide some, or to list some again. So
+        call this after a command, with that command's ``when``. After loading a
+        snapshot, call it with None.
         """
         keys = self.unlistings.settle()
         if when is not None:
@@ -378,10 +392,12 @@ class State(Stores):
             yield slot, replace(before, status=status, cause=cause, since_ms=since_ms)
 
     def _show_all(self, changes: Iterable[tuple[Slot, Instance]], when: When) -> None:
-        """Like ``show``, for many slots, each with the instance that readers will see.
+        """Store many changed instances, with the same effect as ``show`` for each.
 
-        One command can drain or list thousands of instances. A fast path handles each
-        change that has no effect on the outages of its service.
+        Each item of ``changes`` has an instance's stored record (slot), and the
+        ``Instance`` that readers will see. One command can drain or list thousands of
+        instances, so this method skips ``show`` for simple changes that cannot affect
+        the outages of their service.
         """
         position, at_ms = when.position, when.at_ms
         healthy, draining = Status.HEALTHY, Status.DRAINING
@@ -436,11 +452,14 @@ class State(Stores):
     ) -> None:  # fmt: skip
         """Store an instance, and record the change for listeners and the history.
 
-        ``why`` is the cause to write to the history, as in ``refresh``. If this
-        instance was split off from an instance with several registrations,
-        ``split_from`` is that original instance. Readers do not see a split-off
-        instance as new, so the history records only a status or cause that differs from
-        that of ``split_from``. ``alive_ms`` is as in ``SetStatus``.
+        ``why`` is the cause to write to the history. If it is empty, the history gets
+        the cause that readers see. ``alive_ms`` is when the instance was last known to
+        be alive, or 0; see ``SetStatus``.
+
+        Pass ``split_from`` when a registration leaves an instance that it may have
+        shared with others, to become an instance of its own. ``split_from`` is the
+        instance that it leaves. To readers this is not a new instance, so the history
+        gets an entry only if the status or cause differs from that of ``split_from``.
         """
         key = slot.key
         if is_machine(key):
@@ -476,7 +495,11 @@ class State(Stores):
     def _show_machine(
         self, slot: Slot, when: When, before: Instance | None, after: Instance | None
     ) -> None:
-        """Update the instances that a machine record covered before, or covers now."""
+        """Update the instances on a machine after the machine's record has changed.
+
+        ``before`` and ``after`` are the old and the new record, or None if there is
+        none. An instance is updated if either record applies to it.
+        """
         self.changes.separate.append(slot.instance_key)
         records = [each for each in (before, after) if each is not None]
         names = {name for each in records for name in reach_of(each)}
@@ -503,8 +526,8 @@ class State(Stores):
             status, cause, since_ms = slot.status, slot.cause, slot.since_ms
             are_expired = [self.leases[other].expired for other in ids]
             if all(are_expired) and status is not Status.UNHEALTHY:
-                # Only expired registrations are left. A passing check makes the
-                # instance healthy again.
+                # All remaining registrations have expired, so mark the instance as
+                # unhealthy. It becomes healthy again if its check passes later.
                 status, cause = Status.UNHEALTHY, ALL_EXPIRED
                 since_ms = when.at_ms
             self.show(Slot(slot.key, ids, status, cause, since_ms), when)

@@ -31,8 +31,10 @@ class Section(Struct, frozen=True):
     # True if the order of the items may differ between replicas, so that they must be
     # sorted for writing.
     is_sorted: bool = False
-    # Returns the schema that one item needs. This is set only if the item type gained
-    # fields before schema 12, because only then can its items need different schemas.
+    # A function that returns the schema that one item needs. Most sections have none,
+    # because all their items need the same schema. It is set only for item types that
+    # gained fields before schema 12: an item that uses such a field needs a newer
+    # schema than an item that does not.
     schema_of: Callable[[Any], int] | None = None
 
 
@@ -50,8 +52,9 @@ class Store(ABC):
     # The methods that apply commands, by the type of the command. Each takes the
     # position and the command, and returns an ``Outcome``.
     HANDLERS: ClassVar[dict[type, Callable[..., Any]]] = {}
-    # A store that overrides ``concerns`` sets this to one of its maps. ``concerns`` is
-    # called only while that map is not empty.
+    # A store that overrides ``concerns`` must set this to one of its own maps. While
+    # that map is empty, the store cannot affect a new instance, so the call of
+    # ``concerns`` is skipped.
     concerns_while: Sized | None = None
 
     def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:

@@ -87,7 +87,7 @@ class Stores:
         return expectation is not None and not expectation.instances
 
     def expiring(self) -> tuple[ExpiringMap[Any], ...]:
-        """Return the maps whose records ``Lapse`` ends."""
+        """Return the maps from which ``Lapse`` commands remove expired records."""
         return (*self.setbacks.maps, self.expectations.left)
 
 

@@ -166,7 +166,11 @@ class Catalog(Stores):
         return replace(own, listed=(), is_panic=False)
 
     def _empty(self, name: str) -> StoredService | None:
-        """Return the placeholder of a failed-over service; see ``Failover.empty``."""
+        """Return the empty placeholder of a service that is failed over, else None.
+
+        The placeholder holds the service's index and view while the service has no
+        instance of its own.
+        """
         entries = self.failovers.entries
         return entries[ServiceName(name)].empty if name in entries else None
 
@@ -179,8 +183,8 @@ class Catalog(Stores):
     def _stand_in(self, key: InstanceKey) -> Instance | None:
         """Return the remote instance that is listed under this key during a failover.
 
-        For the key of an address, return the one instance that is shown for that
-        address.
+        ``key`` may identify one instance by its id, or may be just an address. If
+        several instances share that address, return the one that lists show for it.
         """
         failover = self.failovers.entries.get(key[0])
         if failover is None or key[:3] not in failover.addresses:
@@ -199,11 +203,13 @@ class Catalog(Stores):
         return self.vacated_addresses.of(name)
 
     def remote_failovers(self, name: str) -> list[StoredService]:
-        """Return the remote services that a policy's ``failover`` may send calls to.
+        """Return the remote services that a policy's ``failover`` can lead to.
 
-        Such a service is in another datacenter, and has the same name as a failover
-        target. Even if the target is local, calls can reach the remote service when the
-        target is itself failed over.
+        ``failover`` lists the services to call if the service ``name`` has no available
+        instance. The result has the services of other datacenters that have one of
+        those names. For example, if the list has the local service `backup`, the result
+        includes `backup@west`: calls go there if `backup` itself fails over to that
+        datacenter.
         """
         others = map(plain_name, self.policies.in_force(name).failover)
         names = {n for one in others for n in self.failovers.remote_spellings(one)}
@@ -238,7 +244,12 @@ class Catalog(Stores):
         return name not in self.failovers.entries and self.is_all_ejected(name)
 
     def is_all_ejected(self, name: str) -> bool:
-        """True if a service is in panic mode, or would be without its failover."""
+        """True if breakers have ejected all of a service's own healthy instances.
+
+        The service then lists the ejected instances anyway (panic mode), unless it has
+        failed over to another datacenter. Unlike ``is_panic``, this method is True in
+        both cases.
+        """
         service = self.instances.service(name)
         return service is not None and is_panic(service)
 
@@ -268,7 +279,11 @@ class Catalog(Stores):
         return self.instances.leases.get(ServiceId(service_id))
 
     def maintenance(self, service_id: str) -> Drain | None:
-        """Return the maintenance of a current or an evicted registration."""
+        """Return a registration's maintenance mode, or None if it has none.
+
+        This also works for a registration that has ended because another service took
+        its address.
+        """
         wanted, gone = ServiceId(service_id), self.tombstones.gone
         return self.drains.maintenance.get(wanted) or gone.maintenance.get(wanted)
 
@@ -313,10 +328,11 @@ class Catalog(Stores):
         return self.claims.barred.total() + leads
 
     def _has_barred_lead(self, name: str, election: Election | None) -> bool:
-        """True if the elected instance is blocked only from the leader's DNS name.
+        """True if ``leader.SERVICE`` is the only name that a leader is blocked from.
 
-        That block is stored in the election and not in the registration, so
-        ``claims.barred`` does not count it.
+        ``claims.barred`` does not count such a leader, because this block is stored in
+        the election and not in the registration. A leader that is also blocked from
+        another name is already counted there.
         """
         if election is None or election.end is not None or not election.bars:
             return False
@@ -381,17 +397,24 @@ class Catalog(Stores):
         return self.outages.contacts.get(ServiceName(name), NO_CONTACT)
 
     def oldest_of(self, term: Retention) -> int:
-        """Return the position of the oldest record with this retention, or 0."""
+        """Return the log position of the oldest record that is kept for ``term``.
+
+        This covers the records that expire after a fixed time, such as those of recent
+        failures (see ``expiring``). Returns 0 if there is no such record.
+        """
         oldest = [records.oldest(term) for records in self.expiring()]
         return min(filter(None, oldest), default=0)
 
     def senior_of(self, name: str, tag: str = SPELLING) -> str:
-        """Return the other service that blocks this service from a name, or "".
+        """Return the service that blocks the service ``name`` from a name, or "".
 
-        ``name`` is this service. The other service had the contested name first, and
-        blocks all instances of this service. By default, the contested name is this
-        service's own name. ``tag`` can select another name, such as the DNS name of a
-        tag. In a failover only the stand-ins count, as no other instance is listed.
+        For example, if `shop` had its name first and all instances of `Shop` are
+        blocked from it, then ``senior_of("Shop")`` is `shop`.
+
+        By default, the name in question is the service's own name. ``tag`` can select
+        another one, such as the DNS name of a tag. During a failover, only the remote
+        instances that stand in for the service are considered, because no other
+        instance is listed.
         """
         if (failover := self.failovers.get(name)) is not None:
             bars = failover.bars()
@@ -402,7 +425,11 @@ class Catalog(Stores):
         return barred_by(next(iter(service.shown.values())).registration, tag)
 
     def senior_of_target(self, name: str) -> str:
-        """Like ``senior_of``, for xDS, where `shop:80` may also mean `shop`."""
+        """Return the service that blocks the service ``name`` from its xDS name, or "".
+
+        This differs from ``senior_of`` for a name with a port: xDS may read `shop:80`
+        as `shop`, so a service `shop` can block a service `shop:80`.
+        """
         return self.senior_of(name, WITH_PORT if PORT.search(name) else SPELLING)
 
     def state_of(self, name: str) -> ServiceState:
@@ -442,9 +469,11 @@ class Catalog(Stores):
         return None if last is None else last.registration
 
     def substitutes(self, wanted: str) -> tuple[ServiceId, ...]:
-        """Return the ids that registrations got in place of the id ``wanted``.
+        """Return the ids given to registrations that could not get the id ``wanted``.
 
-        The result includes registrations that have expired or ended.
+        A registration gets a substitute id if the id that it asks for is in use by a
+        service of another token. The result includes registrations that have expired or
+        ended.
         """
         return (
             *self.instances.substitutes.ids.get(wanted, ()),

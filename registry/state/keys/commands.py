@@ -77,7 +77,8 @@ class Transact(KeyCommand, frozen=True, gc=False, tag="keys.transact", kw_only=T
     # An id by which the proposer finds this transaction's results. Empty if the
     # proposer does not need them.
     ticket: bytes = b""
-    # The percentage of the store's limits that may be used; see
+    # The transaction may fill the store up to this percentage of its size limits. The
+    # replica that proposes the command sets the value according to its memory; see
     # ``KeysMachine.room_pct``.
     room_pct: int = 100
 
@@ -88,8 +89,8 @@ class OpenSession(KeyCommand, frozen=True, gc=False, tag="keys.open", kw_only=Tr
     session_id: str
     terms: Terms
     at_ms: int
-    # If True, the session ends when its machine leaves (see ``NodeSession``). Ignored
-    # before schema 13, and for locks.
+    # If True, the session ends when its machine leaves (see ``NodeSession``). The flag
+    # has no effect before schema 13, or on a session that is opened for a named lock.
     ends_with_node: bool = False
     # If True, the command may use the reserve above the limit on sessions; see
     # ``Register.uses_reserve``.

@@ -17,9 +17,11 @@ MAX_OPERATIONS = 128
 # can exceed MAX_VALUE_BYTES.
 MAX_TRANSACTION_BYTES = 512 * KIB
 
-# A lock-delay up to this long is treated as no delay. Patroni asks for 1 ms. Ending a
-# delay takes a log command, so Patroni's next leader would be refused the lock until
-# that command was applied.
+# When a session ends, the keys that it held cannot be locked again for a while: its
+# *lock-delay*. A delay of up to this length is treated as no delay. This is for Patroni
+# (a failover manager for PostgreSQL), which asks for 1 ms. Even so short a delay would
+# last until a log command ends it, and until then Patroni's next leader would be
+# refused the lock.
 NO_DELAY_UP_TO_S = 0.01
 
 
@@ -28,13 +30,16 @@ class KeyLimits:
     """The bounds of one store. Tests use smaller bounds."""
 
     keys: int = 500_000
-    # The limit on the total size of all keys, values, folder stamps (see ``store``),
-    # and keys in lock-delays.
+    # The limit on the store's total size. It covers the keys and their values, the
+    # records of deletes (*stamps*, see ``store``), and the keys that are remembered
+    # during a lock-delay.
     size_bytes: int = 512 * MIB
-    # The overhead that is charged for each key in a lock-delay, even if the key is
-    # deleted.
+    # During a lock-delay, the store remembers the keys that the ended session held,
+    # even keys that are deleted. Each of them counts towards ``size_bytes`` with its
+    # length plus this many bytes.
     delayed_key_bytes: int = 100
-    # Ended sessions count towards this limit until their lock-delay is over.
+    # The most sessions. A session that has ended still counts while its keys cannot be
+    # locked again (its lock-delay).
     sessions: int = 100_000
     keys_per_session: int = 1_000
     # The most keys that one command may read or delete through prefix operations.
@@ -48,7 +53,11 @@ class KeyLimits:
 
     @property
     def reserve_pct(self) -> int:
-        """The reserve for locks as a percentage of the limits, rounded up."""
+        """By what percentage the reserve for locks raises the limits, rounded up.
+
+        This is the larger of two ratios: ``reserve_keys`` to ``keys``, and
+        ``reserve_bytes`` to ``size_bytes``.
+        """
         of_keys = -(-100 * self.reserve_keys // self.keys)
         return max(of_keys, -(-100 * self.reserve_bytes // self.size_bytes))
 

@@ -54,20 +54,22 @@ class KeysListener(ABC):
         return
 
     def pairs_replaced(self, pairs: list[Pair]) -> None:
-        """Called after an entry, with the pairs that it replaced or deleted."""
+        """Called with the old key-value pairs that a log entry replaced or deleted."""
         return
 
     def sessions_changed(self, session_ids: list[str]) -> None:
-        """Called after an entry, with the sessions that it began or ended.
+        """Called with the ids of the sessions that a log entry has begun or ended.
 
-        A session's id is also included when its lock-delay ends.
+        After a session ends, its keys may stay unavailable for locking for a while (the
+        lock-delay). The session's id is passed again when that delay is over.
         """
         return
 
     def transacted(self, ticket: bytes, report: Report) -> None:
-        """Called within an entry, for each transaction that has a ``ticket`` (an id).
+        """Called with the results of a transaction, whether it succeeded or failed.
 
-        The transaction may have succeeded or failed.
+        This applies to transactions that have a ``ticket``: an id by which the proposer
+        finds their results. The call comes while the log entry is still being applied.
         """
         return
 
@@ -82,10 +84,11 @@ class KeysMachine:
     ) -> None:
         self._rules = rules
         self.store = Store(limits)
-        # The percentage of the limits that fits into this replica's memory. This
-        # replica copies the value into the commands that it proposes, and only the
-        # value in a command takes effect. So all replicas still apply each command in
-        # the same way.
+        # How large a store this replica's memory can hold, as a percentage of the
+        # store's size limits. The value is not used directly when a command is applied.
+        # Instead, this replica copies it into the commands that it proposes, and all
+        # replicas use the value in the command. So they all reach the same result, even
+        # if their memory differs.
         self.room_pct = 100
         self._listeners: list[KeysListener] = []
         self._replaced: Store | None = None
@@ -132,16 +135,20 @@ class KeysMachine:
             self.free_some()
 
     def free_some(self) -> bool:
-        """Free a part of the replaced store. Return True if more is left."""
+        """Free a part of the old store that restoring a snapshot has left behind.
+
+        Returns True if more is left to free.
+        """
         if self._replaced is not None and self._replaced.discard(_FREED_AT_ONCE):
             self._replaced = None
         return self._replaced is not None
 
     def adopt(self, store: Store) -> None:
         """Replace the store with one that was loaded from a snapshot."""
-        # A paused reader may still use the old store, so its contents cannot be freed
-        # yet. A shallow clone of the store also holds the contents. Once the last
-        # reader has released the old store, the clone's contents are freed in steps.
+        # The old store should be freed in small steps. But that cannot start yet,
+        # because a reader that is paused halfway through a read may still use it. So
+        # wait until the last reference to the old store is gone. A shallow copy keeps
+        # the contents alive beyond that moment, and that copy is then freed in steps.
         finalize(self.store, self._free_in_steps, copy(self.store))
         self.store = store
         for listener in self._listeners:

@@ -99,10 +99,11 @@ class Elections(Store):
     def bars_of(
         self, leader: Registration, rights: tuple[str, ...] | None
     ) -> tuple[Bar, ...]:
-        """Return the block on the DNS name ``leader.SERVICE`` for a new leader.
+        """Check whether a new leader is blocked from the DNS name ``leader.SERVICE``.
 
-        The result is () if the leader is not blocked from that name. ``rights`` are the
-        permissions of the leader's token, as in ``Register``.
+        The leader can be blocked if another service had that name first. The result
+        then holds one ``Bar``, which names that other service. Otherwise the result is
+        (). ``rights`` are the permissions of the leader's token, as in ``Register``.
         """
         name, bars = leader.name, leader.bars
         if rights is not None:
@@ -126,9 +127,9 @@ class Elections(Store):
     def put(self, name: ServiceName, election: Election, position: int) -> None:
         """Add or replace an election, and reserve the DNS name ``leader.SERVICE``.
 
-        ``position`` is the command's log position. It is stored as the time of the
-        reservation, which decides conflicts with other services. If ``position`` is 0,
-        no time is stored.
+        ``position`` is the command's log position. If another service wants the same
+        DNS name, the log positions show which service had the name first. If
+        ``position`` is 0, the reservation is stored without a position.
         """
         self._claims.add_claims(_claims_of(name, election), position)
         if (former := self.entries.get(name)) is not None:
@@ -140,7 +141,11 @@ class Elections(Store):
         self._claims.remove_claims(_claims_of(name, self.entries.pop(name)), position)
 
     def note_move(self, new: Registration, when: When) -> None:
-        """Add the service to ``moved`` if ``new`` gives its leader a new address."""
+        """Notice if a service's leader has registered again at another address.
+
+        ``new`` is a registration that was just stored. If it has the leader's id but
+        another address, add the service to ``moved``, so that the leadership is ended.
+        """
         election = self.entries.get(new.name)
         if election is None or not election.is_led_by((new.service_id,)):
             return

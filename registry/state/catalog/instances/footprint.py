@@ -14,8 +14,9 @@ from registry.model import Registration
 # ``NameClaims`` that reserves the tag's DNS name.
 METADATA_BYTES, TAG_BYTES, ANNOTATION_BYTES = 170, 200, 300
 CHECK_BYTES, PROBE_BYTES = 400, 1_100
-# If a registration has at most this many metadata values, their memory counts toward
-# its size even if other registrations share them. The same holds for tags.
+# Registrations with equal metadata can share it in memory. ``Footprint`` counts shared
+# metadata just once if it has more than this many values. Smaller metadata is counted
+# for every registration, shared or not. The same rule applies to tags.
 FEW = 4
 
 

@@ -18,10 +18,11 @@ from registry.support.names.leader_tag import is_leader_tag
 def elect(
     state: State, service_id: ServiceId, rights: tuple[str, ...] | None, when: When
 ) -> None:
-    """Show a registration as its service's leader.
+    """Record that a registration has been elected as its service's leader.
 
-    ``rights`` are the other services that the leader's token may register. None means
-    that it may register all services.
+    ``rights`` are the other services that the leader's token may register; None means
+    all services. They decide whether the leader may use the DNS name ``leader.SERVICE``
+    if another service had that name first.
     """
     leader = state.leases[service_id].registration
     name, address = leader.name, host_port(leader.host, leader.port)

@@ -63,20 +63,23 @@ def names_of(registration: Registration) -> Iterable[str]:
 def site_of(registration: Registration) -> str:
     """Return the name of the machine or host on which an instance runs.
 
-    This is the machine name for a sync's copy that has one, and the host in all other
-    cases.
+    If a sync created the registration and named its machine, return that machine's
+    name. For any other registration, return the host.
     """
     is_local = registration.copy is not None and registration.machine
     return registration.machine[0] if is_local else registration.host
 
 
 def reach_of(record: Instance) -> Iterable[str]:
-    """Return the names and addresses under which a machine's record applies.
+    """Return the names and addresses by which a machine's record finds instances.
 
-    The record affects the instances that run under those names. A healthy record
-    without checks only describes its machine, so it applies only under the machine's
-    name, not under its addresses. As a result, thousands of machines can share one
-    address, and a write to one machine does not affect the others.
+    The record affects the instances whose machine or host is one of these. Normally the
+    result has the machine's name and all its addresses.
+
+    A healthy record without checks is just a description of its machine. For such a
+    record, the result has the machine's name but not its addresses. That way, thousands
+    of machines can share one address, and a write to one machine does not affect the
+    others.
     """
     if record.results or record.status is not Status.HEALTHY:
         return names_of(record.registration)
@@ -123,9 +126,9 @@ class Machines(Store):
         self.slots: dict[InstanceKey, Slot] = {}
         self.shown: dict[InstanceKey, Instance] = {}
         self.records = _KeysByName()
-        # Maps a machine name to the records that affect the instances on that machine.
-        # Some records are indexed only under their machine's first name; see
-        # ``reach_of``.
+        # Maps a machine's name or address to the machine records that affect the
+        # instances there. A healthy record without checks is found by its machine's
+        # name, but not by the machine's addresses; see ``reach_of``.
         self.reaching = _KeysByName()
         # The records that are not healthy.
         self.blocking = _KeysByName()
@@ -180,7 +183,11 @@ class Machines(Store):
             self.blocking.remove(record.registration)
 
     def follow(self, former: Instance | None, instance: Instance | None) -> None:
-        """Update ``guests`` after an instance changed. None means no instance."""
+        """Update the index of instances by machine (``guests``) after a change.
+
+        ``former`` is the instance before the change, or None if it is new. ``instance``
+        is the instance after the change, or None if it was removed.
+        """
         if former is not None and former.registration.machine:
             self.guests.remove(former.registration)
         if instance is not None and instance.registration.machine:

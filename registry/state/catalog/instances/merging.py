@@ -115,10 +115,12 @@ def _joined(state: State, slot: Slot, other: Slot, when: When) -> tuple[ServiceI
 
 
 def _move_breaker(state: State, key: Key, target: Key, better: Key, when: When) -> None:
-    """Give the merged instance at ``target`` the breaker stored under ``better``.
+    """Choose the circuit breaker for two merged instances, and store it at ``target``.
 
-    If an operator has forced the breaker of either instance open or closed, the forced
-    breaker is used instead.
+    ``key`` and ``target`` are the addresses of the two instances. ``better`` is the
+    address of the one that ranks higher (see ``_rank``), and normally its breaker is
+    kept. But if an operator has forced either breaker open or closed, the forced
+    breaker is kept.
     """
     found = [b for b in map(state.breakers.get, (key, target)) if b is not None]
     if not found:

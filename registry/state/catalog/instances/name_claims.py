@@ -69,7 +69,7 @@ PORT = re.compile(r":[0-9]{1,5}\Z")
 # Matches the tags that could be part of a service's name. Only such a tag can form a
 # DNS name that collides with another service.
 _PLAIN_TAG = re.compile(r"[A-Za-z0-9._:~-]{1,253}")
-# `_NAME._TAG`, as in RFC 2782.
+# Matches a DNS name of the form `_NAME._TAG`, as used for SRV records (RFC 2782).
 _SRV_NAME = re.compile(r"_(.+)\._([^.]+)")
 _ANY_TAG = ("tcp", "udp")
 _CACHED = 1_024
@@ -118,23 +118,27 @@ class NameClaims(Store):
         # number of these tags is limited per service. Otherwise a service that keeps
         # changing its tags could evict the claims of other services.
         self._left_tags: dict[str, dict[str, None]] = {}
-        # An index for checking whether a new claim has an earlier rival. For each claim
-        # in ``since``, it counts every (service, tag) pair that could compete with that
-        # claim, even if no service has claimed the pair. A new claim is then looked up
-        # among these pairs. ``_rivals`` alone would miss some rivals: given `shop:80`
-        # it finds `shop`, but given `shop` it does not find `shop:80`.
+        # An index that helps to tell whether another service already claims the name
+        # that a new claim wants. ``_rivals`` answers that too, but misses some
+        # conflicts: starting from `shop:80` it finds `shop`, but starting from `shop`
+        # it does not find `shop:80`. So for each claim in ``since``, this index counts
+        # all (service, tag) pairs that could mean the same name, even pairs that no
+        # service has claimed yet. If a new claim is among these pairs, it conflicts
+        # with an earlier claim.
         self._contested: Counter[tuple[str, str]] = Counter()
         # Maps a lower-case name to its spellings in ``counts`` that have a capital
         # letter.
         self._capitalized: Groups[str, ServiceName] = Groups()
         # For each service with blocked registrations, how many it has.
         self.barred: Counter[str] = Counter()
-        # Copies from other datacenters can have further names: a Eureka name, or `shop`
-        # if their service is named `shop:80`. For each such name, this counts the
-        # copies that have it, by service.
+        # An instance that was copied from another datacenter can be found under extra
+        # names: its Eureka names, or `shop` if its service is named `shop:80`. This
+        # maps each extra name to the services whose copies have that name, with the
+        # number of such copies.
         self.of_copies: dict[str, Counter[ServiceName]] = {}
-        # The names, in lower case, for which the current log entry may have blocked or
-        # unblocked stand-ins.
+        # The lower-case names whose claims may have changed in the current log entry.
+        # Such a change can block or unblock stand-ins: the remote instances that are
+        # listed during a failover.
         self.changed: set[str] = set()
 
     def is_registered(self, name: str, tag: str) -> bool:
@@ -152,11 +156,12 @@ class NameClaims(Store):
         return [claim[0] for claim in sorted(rivals, key=self._seniority)]
 
     def is_free_for(self, name: str, tag: str) -> bool:
-        """True if a failed-over service's stand-ins may be served under a name.
+        """True if a service's stand-ins may be returned for a name during a failover.
 
-        Two conditions must hold. First, no registration of another service may be using
-        that name now. Second, if another service still has an unused claim on that
-        name, the failed-over service must have a claim on it too.
+        Stand-ins are the instances of another datacenter that take the calls of the
+        service ``name``. The result is False if a registration of another service uses
+        the name now. It is also False if another service still has a claim on the name
+        from earlier registrations, unless the service ``name`` has a claim on it too.
         """
         rivals = self._rivals(ServiceName(name), tag)
         is_used = any(self.is_registered(*rival) for rival in rivals)
@@ -191,11 +196,15 @@ class NameClaims(Store):
     def stand_in_bars(
         self, name: ServiceName, copy: Registration | None = None
     ) -> tuple[Bar, ...]:
-        """Return the names that a stand-in is blocked from.
+        """Return the names whose lookups must not return a service's stand-in.
 
-        ``copy`` is the stand-in's registration. If it is None, the result has the names
-        that every stand-in is blocked from. DNS names with a dot are not covered:
-        ``is_free_for`` applies a stricter rule to those.
+        A stand-in is an instance of another datacenter that takes the service's calls
+        during a failover. It is blocked from names that other local services have
+        claimed, unless its own service has claimed them too.
+
+        ``copy`` is the stand-in's registration. Pass None to get the names from which
+        all of the service's stand-ins are blocked. DNS names with a dot are left out,
+        because ``is_free_for`` applies a stricter rule to them.
         """
         words = _eureka_names(copy) if copy and copy.annotations else ""
         return tuple(
@@ -222,7 +231,7 @@ class NameClaims(Store):
             services[plain_name(registration.name)] += 1
 
     def add_claims(self, claims: Iterable[Claim], position: int) -> None:
-        """Add one user to each claim. The user may be a registration or an election."""
+        """Count one more registration or election as using each of these claims."""
         for name, tag in claims:
             counts = self.counts.get(name) or self._open(name)
             count = counts.get(tag)
@@ -238,12 +247,14 @@ class NameClaims(Store):
             counts[tag] = count + 1
 
     def join(self, name: ServiceName, tags: tuple[str, ...]) -> bool:
-        """A fast path of ``add`` for a registration without annotations.
+        """Try to count a new registration's claims quickly; return True on success.
 
-        The fast path applies only if existing registrations already hold every claim
-        that the new registration needs, and no other service had those names earlier.
-        The token's permissions do not matter in that case. If the fast path does not
-        apply, this method returns False and changes nothing.
+        This is a shortcut for ``add``, for a registration without annotations. It works
+        only if the service's existing registrations already hold all the claims that
+        the new one needs, and no other service had those names earlier. The new
+        registration then cannot be blocked, so its token's permissions do not matter.
+
+        If this method returns False, it has changed nothing.
         """
         counts, wanted = self.counts.get(name), _wanted(name, tags, "")
         if counts is None:
@@ -409,8 +420,9 @@ def _readings(name: str, tag: str) -> list[tuple[str, str]]:
         found.append((dotted[cut + 1 :], dotted[:cut]))
     if srv := _SRV_NAME.fullmatch(dotted):
         found.append((srv[1], SPELLING if srv[2] in _ANY_TAG else srv[2]))
-    # Leave out services whose names differ only in letter case. Their conflict is
-    # already settled by the SPELLING claim.
+    # Leave out this service itself, in any letter case. A conflict such as that between
+    # `Shop` and `shop` is already decided by their claims on the service name
+    # (SPELLING).
     return [reading for reading in found if reading[0] != lower]
 
 
@@ -471,7 +483,11 @@ def is_claimed(name: str, tag: str) -> bool:
 
 
 def claims_of(registration: Registration) -> Sequence[Claim]:
-    """Return the claims on names that a registration makes, except blocked ones."""
+    """Return the claims that a registration holds.
+
+    A registration gets no claim on a name from which it is blocked, so such names are
+    left out.
+    """
     wanted = _wanted_by(registration)
     if not registration.bars:
         return wanted
@@ -495,9 +511,11 @@ def barred_by(registration: Registration, tag: str = SPELLING) -> str:
 def permissions_that_matter(
     rights: tuple[str, ...], described: InstanceDescription
 ) -> tuple[str, ...]:
-    """Return the permissions for services that could compete for the same names.
+    """Reduce a token's permissions to those that matter for name conflicts.
 
-    The other permissions are left out to keep the command small.
+    A permission matters if it covers another service that could compete for one of the
+    names of the instance ``described``. The result is sent in a command to the Raft
+    log, and leaving out the other permissions keeps that command small.
     """
     words = _eureka_names(described) if described.annotations else ""
     return _that_matter(rights, described.name, described.tags, words)

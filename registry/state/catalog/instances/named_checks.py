@@ -62,7 +62,7 @@ def awaits_report(result: CheckResult) -> bool:
 
 
 def awaits_probe(result: CheckResult) -> bool:
-    """True if a probed check's result is a placeholder until its first probe."""
+    """True if a check has not been probed yet, so its result is just a placeholder."""
     return result.output == NOT_PROBED
 
 
@@ -72,7 +72,11 @@ def is_overdue(check: NamedCheck, result: CheckResult) -> bool:
 
 
 def as_own_note(result: CheckResult) -> CheckResult:
-    """Mark a result as sent by the service, so it is not taken for a placeholder."""
+    """Mark a check result as one that the service really sent.
+
+    A service may send the text "no report yet", which the catalog also uses for a check
+    without any result. The mark tells the two apart; see ``MarkedResult``.
+    """
     return MarkedResult(**asdict(result), is_own_note=True)
 
 
@@ -115,7 +119,13 @@ def failing_probes(registration: Registration, results: Results) -> list[CheckRe
 
 
 def status_by_results(failing: list[CheckResult]) -> tuple[Status, str]:
-    """Return the status and cause of an instance with these ``failing_probes``."""
+    """Derive an instance's status and cause from its probed checks.
+
+    ``failing`` has the results of the checks that do not pass, as returned by
+    ``failing_probes``. The instance is unhealthy if one of these checks has really
+    failed. It is starting if they all still wait for their first probe, and healthy if
+    the list is empty.
+    """
     for result in failing:
         if not awaits_probe(result):
             cause = cause_texts.of_check(cause_texts.CHECK_FAILED, result)
@@ -129,12 +139,17 @@ def first_results(
     when: When,
     former: Iterable[tuple[NamedCheck, CheckResult]] = (),
 ) -> Results:
-    """Return the initial check results of a registration whose instance has ``status``.
+    """Return the check results with which a registration starts.
 
-    ``former`` has the checks and results of the previous registration with this id. A
-    TTL check keeps its previous result, so registering again does not unlist the
-    instance. A probed check keeps its result only if ``starts_by_results`` is true.
-    Kept results get the current log position, which restarts their timeouts.
+    ``status`` is the status of its instance. If the id was registered before,
+    ``former`` has the earlier checks with their results, and some results are kept:
+
+    - A TTL check keeps its result, so that registering again does not take the instance
+      off the list.
+    - A probed check keeps its result only if the instance's initial status is derived
+      from its probes (see ``starts_by_results``).
+
+    A kept result gets the current log position, which restarts its timeout.
     """
     kept = {(check.id, check.is_reported): result for check, result in former}
     by_results = starts_by_results(registration)
@@ -206,10 +221,11 @@ def is_change(finding: CheckFinding, result: CheckResult) -> bool:
 def is_repeated(
     registration: Registration, results: Results, finding: CheckFinding
 ) -> bool:
-    """True if a TTL check's new result changes nothing that readers need to see.
+    """True if a TTL check's new result just repeats the stored result.
 
-    That requires an unchanged state. Unless the check passes, it also requires an
-    unchanged output.
+    Readers do not need to see such a result. For a passing check, it is enough that the
+    state is the same. For a check in any other state, the output text must be the same
+    too.
     """
     place = place_of(registration, finding.check_id)
     if place is None or not registration.checks[place].is_reported:
@@ -287,7 +303,11 @@ class CheckResults(Store):
             self._owners.setdefault(result.check_id, {})[service_id] = None
 
     def _load(self, service_id: ServiceId, stored: Iterable[MarkedResult]) -> None:
-        """Add results from a snapshot, keeping ``is_own_note`` only where it is set."""
+        """Add a registration's check results from a snapshot.
+
+        The decoder makes every result a ``MarkedResult``. Those without the mark
+        ``is_own_note`` are turned back into a plain ``CheckResult``.
+        """
         results = [
             r if r.is_own_note else CheckResult(*astuple(r)[:-1]) for r in stored
         ]

@@ -53,7 +53,9 @@ from registry.state.catalog.rules import SchemaOf
 from registry.state.catalog.state import State
 from registry.support.names.addresses import canonical_host
 
-# How every encoded Register begins, after the 1 or 3 bytes that count its fields.
+# The bytes by which an encoded Register command is recognized: its field "type" with
+# the value "register". They come right after the msgpack map header, which is 1 or 3
+# bytes long.
 _TAG = b"\xa4type\xa8register"
 
 
@@ -230,9 +232,11 @@ def register_new(
 
 
 def _separate(state: State, key: Key, new: Registration, status: Status) -> Instance:
-    """Store the slot, check results and indexes of a registration with ``is_separate``.
+    """Store a new registration that has ``is_separate`` set, and return its instance.
 
-    Such a registration is an instance of its own, even at a shared address.
+    Such a registration is an instance of its own, even if other registrations have the
+    same address. This stores the instance's record (its slot) and its check results,
+    and adds it to the indexes.
     """
     service_id, at_ms, cause = new.service_id, new.registered_at_ms, REGISTERED
     if new.checks:

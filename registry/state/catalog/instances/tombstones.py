@@ -158,12 +158,14 @@ class GoneList:
         return True
 
     def rename(self, service_id: ServiceId, free_id: ServiceId, position: int) -> None:
-        """Move a tombstone to ``free_id``, because a new registration takes its id.
+        """Give a tombstone the unused id ``free_id``, to make its old id available.
 
-        Normally the tombstone would be erased. It is moved instead if the new
-        registration's token has no permission for the tombstone's service. The
-        tombstone becomes the newest in the list, so that the list stays sorted by log
-        position.
+        When a new registration takes the id of an ended one, the tombstone is normally
+        erased. But a token must not erase the tombstone of a service for which it has
+        no permission, so in that case the tombstone gets another id.
+
+        The tombstone gets the log position ``position`` and becomes the newest in the
+        list, so that the list stays sorted by position.
         """
         gone = self.entries[service_id]
         pairs = gone.registration.annotations

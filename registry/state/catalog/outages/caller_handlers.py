@@ -50,12 +50,16 @@ def miss(state: State, name: ServiceName, outage: Outage, when: When) -> None:
 
 
 def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
-    """Stop showing an outage, or an unknown name, until an instance is listed.
+    """Dismiss a service's problem, so that it is no longer shown.
 
-    The command also clears the service's recent failures and lost instances, even while
-    the service lists instances. If the service has no outage record and
-    ``command.expected`` is 0, the command instead stops showing that the service lacks
-    a leader.
+    Usually the problem is an outage, or a name that no service has. It then stays
+    dismissed until the service lists an instance.
+
+    The command also clears the service's recent failures and lost instances. That works
+    even while the service lists instances.
+
+    It can also dismiss the warning that a service has no leader. It does that instead
+    if the service has no outage record and ``command.expected`` is 0.
     """
     name = command.name
     if is_remote(name):
@@ -91,8 +95,9 @@ def outage_of(state: Stores, name: str) -> Outage | None:
     if service is not None:
         one = next(iter(service.shown.values()))
         address = host_port(one.registration.host, one.registration.port)
-        # Date the record from the service's last change, as it may have listed an
-        # instance until then.
+        # The log position at which this outage began is not known. Use that of the
+        # service's last change, because the service may have listed an instance until
+        # then.
         position = service.index << POSITION_BITS
         return Outage(ServiceState.IDLE, position, one.since_ms, one.cause, address)
     ends = (line for line in reversed(state.history.of(name)) if not line.after)
@@ -100,10 +105,14 @@ def outage_of(state: Stores, name: str) -> Outage | None:
 
 
 def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
-    """Return the outage record that an empty lookup counts towards, or None.
+    """Return a service's outage record, if a lookup that found nothing counts for it.
 
-    ``index`` is the log index at the time of the lookup. A lookup from before the
-    outage began does not count.
+    Enough such lookups mark the service as down. ``index`` is the log index at the time
+    of the lookup.
+
+    Returns None if there is no outage, or if the lookup was made before the outage
+    began. Also returns None if the outage is dismissed, or if the service may be empty,
+    is failed over or is remote.
     """
     outage = outage_of(state, name)
     if outage is None or outage.state is ServiceState.DISMISSED:
@@ -114,9 +123,10 @@ def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
 
 
 def counts_in_failover(state: Stores, name: str) -> bool:
-    """True if lookups that find no instance are counted during a failover.
+    """True if a service is failed over, and lookups that find nothing still count.
 
-    That is the case if the service has an outage record that no operator has dismissed.
+    They count if the service has an outage record that no operator has dismissed.
+    Enough of them show that the failover does not serve all callers.
     """
     if name not in state.failovers.entries or not state.rules.misses_in_failover:
         return False

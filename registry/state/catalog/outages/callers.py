@@ -87,10 +87,14 @@ class Callers(Store):
         return len(keys) - ((service, OTHERS, "") in keys) >= self.limits.callers
 
     def note(self, new: Dependency, position: int) -> None:
-        """Merge a replica's report of a dependency into the stored record."""
-        # A report without ``ways`` (how the caller looks the service up) adds no
-        # record. A replica sends such a report after a restart, to clear its earlier
-        # mark that the caller makes lookups continuously.
+        """Record that a replica has seen a caller look up a service.
+
+        If this (caller, service) pair already has a record, ``new`` is merged into it.
+        """
+        # ``ways`` lists how the caller looks the service up. If it is empty, no new
+        # record is added. A replica sends an empty ``ways`` after a restart. It had
+        # earlier marked the caller as steady (making lookups all the time), and now
+        # just wants to remove that mark.
         if (former := self.entries.get(new.key)) is None:
             if new.ways and self.has_room(new.key, is_unknown=new.is_unknown):
                 self.put(replace(new, position=position))
@@ -142,9 +146,11 @@ class Callers(Store):
         return next(iter(self.entries.values())).position if self.entries else 0
 
     def forget_before(self, before: int, count: int, position: int) -> None:
-        """Remove up to ``count`` dependencies last written before position ``before``.
+        """Remove old (caller, service) records, handling at most ``count`` of them.
 
-        A dependency that a replica still confirms as active is renewed at ``position``.
+        A record is old if it was last written before the log position ``before``. But
+        if a replica has confirmed since then that the caller is still active, the
+        record is kept, and counts as written at ``position``.
         """
         for _ in range(count):
             if not 0 < self.oldest() < before:

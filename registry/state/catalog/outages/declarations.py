@@ -34,9 +34,10 @@ class Expectation(
 
     instances: int
     is_by_operator: bool = False
-    # The log position of the command by which an operator set the expectation, or of
-    # the end of the service's last instance. It is 0 if the expectation was read from
-    # the metadata of current instances.
+    # The log position at which the expectation was stored. For an operator's
+    # expectation, that is the operator's command. An expectation from metadata is
+    # stored when the service's last instance ends. Until then it is read from the
+    # current instances, and its position is 0.
     position: int = 0
 
     @property
@@ -63,10 +64,11 @@ NO_CONTACT = Contact()
 
 
 class Expectations(Store):
-    """The expected numbers of instances that cannot be read from current instances.
+    """Stores how many instances services should have.
 
-    They were set by operators, or come from the metadata of services that have no
-    instance left.
+    It holds the numbers that operators have set. A number can also come from the
+    metadata of a service's instances. Such a number is read from the instances while
+    there are any, and is stored here when the last one ends.
     """
 
     def __init__(self, max_of_term: int) -> None:
@@ -89,7 +91,10 @@ class Expectations(Store):
         return None if number is None else Expectation(number)
 
     def outlive(self, last: Instance, position: int) -> None:
-        """Keep the expectation from the metadata of a service's last instance."""
+        """Save a service's expected number of instances when its last instance ends.
+
+        The number is taken from the metadata of ``last``, if that has a valid one.
+        """
         number = expected_in(_value((last,), EXPECT))
         if number is not None:
             self.left.put(last.registration.name, Expectation(number, False, position))

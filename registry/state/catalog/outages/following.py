@@ -44,8 +44,9 @@ def follow_outage(
     if is_loss is False:
         setbacks.follow_replaced_end(name)
     elif before is not None:
-        # An instance that a rollback has unlisted looks drained, but can still count as
-        # lost. So treat it as healthy.
+        # Readers see an instance of a rolled-back version as draining, and a draining
+        # instance is not counted as lost. But no operator has drained this one, so
+        # treat it as healthy. It can then count as lost.
         if is_unlisted(before):
             before = replace(before, status=Status.HEALTHY)
         is_job = state.may_be_empty(name)
@@ -77,10 +78,11 @@ def follow_outage(
 
 
 def is_settled(state: Stores, service: StoredService) -> bool:
-    """True if a drain or a relisting would not affect outage or failure records.
+    """True if draining an instance, or listing it again, changes no outage records.
 
-    The result is valid only while the service lists some instance other than the
-    drained or relisted one.
+    The same goes for the service's records of recent failures, so the caller can skip
+    updating both. Rely on the result only if the service also lists some other
+    instance.
     """
     name, setbacks = service.name, state.setbacks
     if MARK in name or not state.rules.service_states:
@@ -124,10 +126,11 @@ def was_restarted(state: Stores, ended: Lease, cause: str) -> bool:
 
 
 def suspend_election(state: Stores, name: ServiceName, when: When) -> None:
-    """Remove the election of a service that has neither instances nor a leader.
+    """Put aside a service's election record after its last instance has ended.
 
-    If the service is down, the election is kept with its outage record, and resumes
-    when the service has an instance again.
+    Nothing happens if the service still has a leader. Otherwise the record is removed
+    from ``elections``. If the service is down, the record is saved with its outage, and
+    is put back when the service has an instance again.
     """
     if state.elections.is_vacant(name):
         if name in state.outages.down:

@@ -4,7 +4,12 @@ from enum import StrEnum
 
 
 class ServiceState(StrEnum):
-    """How a service is doing. Only DOWN, DISMISSED and IDLE are stored."""
+    """Whether a service lists instances, and if not, whether that is a problem.
+
+    A service that lists no instance is DOWN if an instance has failed or callers keep
+    asking for one, and IDLE otherwise. DISMISSED means that an operator has chosen to
+    hide the outage. The catalog stores only these three states, and derives the others.
+    """
 
     DOWN = "down"
     DISMISSED = "dismissed"

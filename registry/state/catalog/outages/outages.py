@@ -47,10 +47,11 @@ class Outage(
     """A period in which a service lists no instance."""
 
     state: ServiceState
-    # The log position at which the outage began. It also serves as the outage's id: a
-    # command that names another position has no effect. It is 0 if an operator has
-    # dismissed a name that no service has; that record ends when the name is
-    # registered.
+    # The log position at which the outage began. Commands use it as the outage's id: a
+    # command that gives another position has no effect.
+    #
+    # An operator can also dismiss a name that no service has. The position of that
+    # record is 0, and the record ends when a service registers under the name.
     position: int
     since_ms: int
     # Why the instance at ``address`` changed its status or ended.
@@ -90,8 +91,9 @@ class Outages(Store):
         # Schema 12: the owner and runbook (the *contact*) from each service's last
         # instance. A contact is removed together with the service's outage record.
         self.contacts: dict[ServiceName, Contact] = {}
-        # Schema 12: the elections of services that are down and have no instance. Each
-        # resumes with the next instance, or ends when its service is no longer down.
+        # Since schema 12: the saved election records of services that are down and have
+        # no instance. A record becomes active again when its service gets an instance.
+        # It is dropped if the service stops being down before that.
         self.elections: dict[ServiceName, Election] = {}
 
     def items(self) -> Iterator[tuple[ServiceName, Outage]]:
@@ -145,11 +147,11 @@ class Outages(Store):
             self.put(service.name, outage)
 
     def follow_end(self, service: StoredService, line: Transition) -> None:
-        """Like ``follow``, for the end of an instance that was not drained.
+        """Update a service's outage record after an undrained instance has ended.
 
-        If the last unhealthy instance ends without deregistering, the service stays
-        down until it lists an instance again, even if starting or drained instances
-        remain.
+        If that was the last unhealthy instance, and it ended without deregistering, the
+        service stays down until it lists an instance again. That holds even if the
+        service still has starting or drained instances.
         """
         former, is_last = self._all.get(service.name), False
         if former is not None and former.reason is Reason.FAILING:
@@ -159,9 +161,10 @@ class Outages(Store):
             self.put(service.name, outage)
 
     def follow_drained(self, service: StoredService, line: Transition) -> None:
-        """Like ``follow``, for an instance that is drained, or ended while drained.
+        """Update a service's outage record after a change of a drained instance.
 
-        The cause of ``line`` must be that of the drain.
+        The instance is now drained, or has ended while it was drained. In both cases,
+        ``line.cause`` must be the cause of the drain.
         """
         former = self.down.get(service.name)
         if not former or former.reason is not Reason.FAILING or _has(service, _is_ill):
@@ -182,7 +185,11 @@ class Outages(Store):
             self.put(name, idle)
 
     def follow_excused(self, service: StoredService, line: Transition) -> None:
-        """Like ``follow``, for an empty service that is allowed to be empty."""
+        """Update the record of a service that lists nothing, but is allowed to.
+
+        Such a service is never down. It becomes idle, unless an operator has dismissed
+        its outage.
+        """
         former, idle = self._all.get(service.name), idle_since(line)
         if former is None or not former.position:
             self.put(service.name, idle)
@@ -199,13 +206,21 @@ class Outages(Store):
             self.put(service.name, down)
 
     def keep_contact(self, name: ServiceName, contact: Contact) -> None:
-        """Store the contact from a service's last instance beside its outage record."""
+        """Save a service's owner and runbook when its last instance ends.
+
+        They are saved only if the service has an outage record, and are removed
+        together with that record.
+        """
         self.contacts.pop(name, None)
         if contact != NO_CONTACT and name in self._all:
             self.contacts[name] = contact
 
     def oldest(self) -> int:
-        """Return the lowest ``renewed_at`` among the current outages; 0 if none."""
+        """Return the log position of the outage that was renewed longest ago.
+
+        An outage is renewed by a failure, or by lookups that find no instance. Returns
+        0 if no service is down.
+        """
         return next(iter(self.down.values())).renewed_at if self.down else 0
 
     def lapse_before(self, position: int, count: int) -> None:
@@ -267,11 +282,14 @@ def _has(service: StoredService, test: Callable[[Instance], bool]) -> bool:
 def _after(
     line: Transition, former: Outage | None, service: StoredService, *, is_last: bool
 ) -> Outage | None:
-    """Return the new record of a service that lists nothing, or None for no change.
+    """Compute a service's outage record after the transition ``line``.
 
-    ``is_last`` matters only if the service is down with the reason FAILING. Such a
-    record does not change until the last failing instance is gone. ``is_last`` is True
-    once that has happened.
+    The service must list no instance. Returns None if the record ``former`` stays as it
+    is.
+
+    If the service is down because instances are unhealthy (the reason FAILING), its
+    record does not change until the last of those instances is gone. The caller passes
+    ``is_last=True`` once that has happened. In all other cases, ``is_last`` is ignored.
     """
     new, reason, kind = idle_since(line), None, kind_of(line.cause)
     # When a sync's copy fails to start, its status stays unhealthy and only its cause

@@ -64,10 +64,12 @@ class Replacements(Store):
         return record.open_ms is None or instance.since_ms < record.open_ms
 
     def is_loss(self, service: StoredService, removed: Instance) -> bool | None:
-        """True if removing this failed instance leaves the service short of instances.
+        """Decide whether removing a failed instance counts as losing an instance.
 
-        Returns None if the shortfall does not decide that. The usual rules for lost
-        instances then apply.
+        Returns False if other instances have replaced it, and True if the service is
+        left with too few instances. Returns None if the service's ``Shortfall`` record
+        cannot tell, for example because there is none. The caller then applies the
+        usual rules for lost instances.
         """
         record = self.entries.get(service.name)
         if self.covers(removed):
@@ -124,8 +126,9 @@ class Replacements(Store):
         # failure.
         after_ms, early = self._setbacks.successors(service, line, before, failed_ms)
         needed = size - early + self._lost(service)
-        # An instance that has already replaced an earlier failure must not count as a
-        # replacement again.
+        # A new instance that has already made up for an earlier failure must not make
+        # up for this failure too. So where that could happen, require at least as many
+        # healthy instances as the earlier failure did.
         if former and (former.open_ms is not None or former.at_ms > after_ms):
             needed = max(needed, former.needed)
         return Shortfall(needed, open_ms, at_ms)

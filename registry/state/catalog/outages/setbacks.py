@@ -75,9 +75,10 @@ class Losses(_Stored, frozen=True, gc=False):
     at_ms: int
     address: str
     cause: str
-    # ``old`` counts the instances that were lost at or before the time ``old_ms``. They
-    # are counted separately so that they can be forgotten after an hour; see
-    # ``_carried``. New instances replace the more recent losses first.
+    # ``old`` is the older part of ``count``: the instances that were lost at or before
+    # the time ``old_ms``. Counting them separately allows ``_carried`` to forget them
+    # after an hour. A new instance makes up for a recent loss first, and for an old
+    # loss only if no recent one is left.
     old: int
     old_ms: int
 
@@ -207,10 +208,11 @@ class Looks(_Stored, frozen=True, gc=False):
 
     @property
     def is_miss(self) -> bool:
-        """True if the empty lookups are enough to show that callers need the service.
+        """True if enough lookups found nothing to show that the service is needed.
 
-        This can only be true for a failed-over service. For any other service, the
-        lookup that reaches the threshold replaces this record with an outage.
+        Normally the lookup that reaches this threshold marks the service as down and
+        deletes this record. So this can be True only for a service that is failed over,
+        where the record stays and keeps counting.
         """
         return self.count >= LOOKS_OF_A_MISS
 
@@ -279,10 +281,15 @@ class Setbacks(Store):
     ) -> None:  # fmt: skip
         """Record that an instance has failed, or has ended without deregistering.
 
-        ``is_job`` is True if the service is allowed to be empty; then only a reported
-        crash is recorded. ``alive_ms`` is the time of the ended lease's last renewal,
-        or 0 if there was none. ``is_unreplaced`` is True if no existing instance may
-        count as the lost instance's replacement.
+        ``line`` is the instance's transition, and ``before`` is the instance as it was
+        until then. If its lease has ended, ``alive_ms`` is the time of the lease's last
+        renewal, or 0 if it was never renewed.
+
+        Pass ``is_job=True`` if the service is allowed to have no instance. Nothing is
+        then recorded unless the instance was reported as crashed.
+
+        Pass ``is_unreplaced=True`` if none of the service's existing instances may
+        count as the replacement of the lost one.
         """
         name, kind = service.name, kind_of(line.cause)
         was_failing = fails(before.status, before.cause)
@@ -383,11 +390,15 @@ class Setbacks(Store):
     def _crash(
         self, name: ServiceName, line: Transition, from_ms: int, failed_ms: int
     ) -> None:
-        """Count a lost instance as a crash, if it began after the last crash."""
+        """Count a lost instance as the next crash in its service's crash loop.
+
+        ``from_ms`` is when the instance started, and ``failed_ms`` is when it failed.
+        """
         former = self.crashes.get(name)
-        # Skip an instance that registered again at the moment of its failure, because
-        # its start time is then unknown. Also skip an instance that started before the
-        # last crash.
+        # Two cases do not count. First, the start time may not be earlier than the
+        # failure. The instance then registered again at the moment when it failed, and
+        # its real start time is unknown. Second, the instance may have started before
+        # the previous crash, so it is not a restart after that crash.
         if from_ms >= failed_ms or (former and from_ms <= former.failed_ms):
             return
         failed_ms = max(failed_ms, from_ms + SIBLINGS_WITHIN_MS)
@@ -417,9 +428,10 @@ class Setbacks(Store):
         self, service: StoredService, line: Transition, failed: Instance | None,
         failed_ms: int,
     ) -> tuple[int, int]:  # fmt: skip
-        """Return a cutoff time, and the number of instances that replace ``failed``.
+        """Count the instances that have already started as replacements of ``failed``.
 
-        An instance counts as a replacement only if it started after the cutoff time.
+        Returns a pair: the time after which an instance must have started to count as a
+        replacement, and the number of replacements.
         """
         if failed is None:
             return failed_ms, 0
@@ -430,7 +442,11 @@ class Setbacks(Store):
         return after_ms, _successors(service, line, lines, after_ms)
 
     def follow_replaced_end(self, name: ServiceName) -> None:
-        """Note that a dead, already replaced instance was removed. It is not a loss."""
+        """Record the removal of a dead instance that others have already replaced.
+
+        This does not count as a loss. But the service now has one address less, so the
+        baseline ``Losses.level`` goes down by one.
+        """
         if (former := self.losses.get(name)) is not None and former.level:
             self.losses.put(name, replace(former, level=former.level - 1))
 
@@ -449,7 +465,10 @@ class Setbacks(Store):
             self.failures.drop(name)
 
     def follow_size(self, service: StoredService, position: int) -> None:
-        """Count a service's additional addresses as replacements of lost instances."""
+        """Reduce a service's count of lost instances if the service has grown again.
+
+        Each address beyond the baseline ``Losses.level`` replaces one lost instance.
+        """
         former = self.losses.get(service.name)
         if former is None:
             return
@@ -473,12 +492,15 @@ class Setbacks(Store):
             self.relapses.drop(name)
 
     def last_failure(self, name: ServiceName) -> int:
-        """Return the log position of the newest record that ``dismiss`` drops, or 0."""
+        """Return the log position of a service's newest failure record, or 0.
+
+        This looks at the same records that ``dismiss`` removes.
+        """
         records = [each.get(name) for each in self._failed] + self.flaps.of(name)[-1:]
         return max([one.position for one in records if one is not None], default=0)
 
     def dismiss(self, name: ServiceName) -> None:
-        """Forget the losses, failures, crashes and relapses of a service."""
+        """Forget a service's lost instances, failures, crashes and repeated outages."""
         for each in self._failed:
             each.drop(name)
         for one in self.flaps.of(name):
@@ -499,13 +521,15 @@ class Setbacks(Store):
 
 
 def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:
-    """Return the counts of earlier losses to carry over into a new loss's record.
+    """Decide how many earlier losses still count when another instance is lost.
 
-    They are the fields ``count``, ``old`` and ``old_ms`` of ``Losses``.
+    Returns the values of ``count``, ``old`` and ``old_ms`` for the new ``Losses``
+    record, not yet including the new loss.
 
-    Each loss restarts the record's retention. Losses older than an hour must therefore
-    be dropped here. Otherwise a large service that loses and replaces an instance twice
-    an hour would keep its old losses forever.
+    A record expires an hour after its latest loss, so each new loss extends its life.
+    Losses that are older than an hour must therefore be dropped here. Otherwise a large
+    service that loses and replaces an instance twice an hour would keep its old losses
+    forever.
     """
     count, old = former.count, min(former.old, former.count)
     if old and at_ms - former.old_ms < Retention.HOUR * 1_000:
@@ -522,10 +546,11 @@ def _failed_ms(lost: Instance, line: Transition, alive_ms: int) -> int:
 
 
 def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
-    """Return a time: only instances that start later can replace ``lost``."""
+    """Return the time after which an instance must start to replace ``lost``."""
     if lost.registration.copy is not None and lost.status is Status.UNHEALTHY:
-        # When the instance failed, its sync registered the copy again. That overwrote
-        # the copy's start time.
+        # The lost instance's start time is unknown: when the instance failed, its sync
+        # registered it again, which overwrote that time. So count only instances that
+        # started after the failure as replacements.
         return failed_ms
     within_ms = min(SUCCESSOR_WITHIN_MS, (failed_ms - began_ms(lost)) // LAST_PART)
     return max(began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - within_ms)
@@ -534,10 +559,12 @@ def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
 def _successors(
     service: StoredService, loss: Transition, lines: Sequence[Transition], after_ms: int
 ) -> int:
-    """Count the addresses that a service gained between ``after_ms`` and this loss.
+    """Count the new addresses that may have replaced a lost instance in advance.
 
-    An instance that has restarted, or has replaced an instance that left, does not
-    count as a gain.
+    ``loss`` is the transition by which the instance was lost, and ``lines`` is the
+    service's history. An address counts if its instance started after ``after_ms``. It
+    does not count if the instance has just restarted at the same address, or has taken
+    the place of another instance that left.
     """
     first = {(t.host, t.port): t.before for t in lines[::-1] if t.at_ms > after_ms}
     first.pop((loss.host, loss.port), None)

@@ -1,4 +1,9 @@
-"""Handlers of ``Expect``, ``NoteLooks`` and ``Lapse`` (since schema 12)."""
+"""Handlers of three commands that affect the states of services (since schema 12).
+
+``Expect`` sets how many instances a service should have. ``NoteLooks`` counts lookups
+that found no instance. ``Lapse`` removes expired records, such as those of past
+failures.
+"""
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -28,9 +33,9 @@ def expect(state: State, position: int, command: Expect) -> Outcome:
     if is_remote(name):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     present = declared[name].instances if name in declared else None
-    # ``command.was`` is the number of instances that the command expects to replace.
-    # The stored number may also equal the new number already, so that retrying an
-    # applied command succeeds.
+    # Compare-and-set: if ``command.was`` is given, the stored number of instances must
+    # equal it. The command is also accepted if the stored number already equals the new
+    # one, so that the retry of an applied command succeeds.
     if command.was is not UNSET and present not in (command.was, command.instances):
         return Outcome(Code.EXPECTATION_CHANGED)
     may_have_been_empty = state.may_be_empty(name)
@@ -58,7 +63,8 @@ def note_looks(state: State, position: int, command: NoteLooks) -> Outcome:
         outage = missed_outage(state, name, index)
         former = looks.get(name) or Looks(0, 0, command.at_ms)
         counts = outage is not None or counts_in_failover(state, name)
-        # Lookups that several replicas answered at the same time count as one.
+        # Skip a lookup that was made before the previous one had been counted. That
+        # way, lookups that several replicas answered at the same time count as one.
         if not counts or index < former.position >> POSITION_BITS:
             continue
         if outage is None or former.count + 1 < LOOKS_OF_A_MISS:

@@ -22,7 +22,10 @@ PART_BYTES, TEXT_BYTES = 300, 75
 
 
 def routes_bytes(routes: Iterable[Route | None]) -> int:
-    """Estimate the memory of some routes. No command depends on the result."""
+    """Estimate how many bytes of memory these routes take.
+
+    The estimate does not affect the outcome of any command.
+    """
     return sum([route_size(one, PART_BYTES, TEXT_BYTES) for one in routes if one])
 
 
@@ -36,10 +39,10 @@ class Policies(Store):
         # Takes a service's name, and returns the canary release that the traffic split
         # in the service's policy belongs to.
         self.release = getter(self.history.releases)
-        # For each service, the default route in the file that `registry apply` last
-        # accepted. The services are ordered by the time of that apply, earliest first.
-        # An entry stays even if the leader removes the service's policy between
-        # releases.
+        # Maps each service to the default route in its settings file, as of the last
+        # time that `registry apply` accepted the file. The most recently applied
+        # service comes last. The leader may remove a service's policy between two
+        # canary releases, but the service's entry here stays.
         self.applied: dict[ServiceName, Route | None] = {}
         self._max_applied = limits.policies
         # The estimated memory of the routes in ``entries`` and ``applied``. It counts
@@ -73,10 +76,10 @@ class Policies(Store):
         return list(self.entries)
 
     def note_applied(self, _position: int, command: NoteApplied) -> Outcome:
-        """Record the default route of a file that `registry apply` has accepted.
+        """Remember the default route that `registry apply` accepted for a service.
 
-        If too many routes are recorded, the oldest one whose service has no policy is
-        dropped.
+        The default route takes the calls that no other route matches. If too many
+        services have such an entry, drop the oldest entry whose service has no policy.
         """
         record = self.get(command.name)
         if command.expected not in (-1, record.position if record else 0):

@@ -108,8 +108,9 @@ class BreakerSettings(msgspec.Struct, frozen=True, gc=False, omit_defaults=True)
     max_ejection_pct: int = 50
     # Ejections always leave at least this many healthy instances.
     min_healthy: int = 1
-    # If True, a passing health check cuts a longer back-off short: the breaker turns
-    # half-open once ``open_ms`` has passed.
+    # A breaker that opens repeatedly stays open for longer each time. If this is True,
+    # a passing health check ends that longer wait early: the breaker turns half-open,
+    # and so allows trial calls, once ``open_ms`` has passed.
     half_open_on_check: bool = True
     error_statuses: tuple[str, ...] = ("5xx",)
     ignore_statuses: tuple[str, ...] = ("501",)
@@ -150,7 +151,8 @@ class Route(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     call.
     """
 
-    # Attributes of the call, which a pick passes as ``attr.NAME=VALUE``.
+    # The attributes that a call must have to take this route. A caller gives a call's
+    # attributes as ``attr.NAME=VALUE`` when it asks for a pick.
     match: dict[str, str] = {}
     subset: Subset | None = None
     split: tuple[Share, ...] = ()
@@ -179,8 +181,9 @@ class Policy(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     failover: tuple[ServiceName, ...] = ()
     # How long each attempt may wait for the response headers. 0 means no limit.
     timeout_ms: int = 0
-    # The parts of the policy (see ``OptIn``) that callers must follow even if those
-    # parts have their default values. Sorted.
+    # Callers normally use their own settings for the parts in ``OptIn`` if the policy
+    # leaves those parts at their defaults. Naming a part here makes callers follow the
+    # policy anyway. The names are sorted.
     explicit: tuple[str, ...] = ()
     # How long a call, such as a long poll, may wait before it counts as hung. Only the
     # replicas use this field, not the callers.
@@ -207,7 +210,7 @@ def asks_for(policy: Policy, part: OptIn) -> bool:
 
 
 def newer_fields(policy: Policy) -> dict[str, int]:
-    """Map each used feature that needs a newer schema to that schema's number."""
+    """Return the newer features that a policy uses, each with the schema it needs."""
     by_schema: dict[int, dict[str, object]] = {
         SchemaOf.newer_policy_fields: {
             "timeout_ms": policy.timeout_ms,
@@ -236,9 +239,12 @@ def for_callers(policy: Policy) -> Policy | None:
 
 
 def for_picks(policy: Policy) -> Policy | None:
-    """Like ``for_callers``, but without the breaker, timeout and ``explicit``.
+    """Return the part of a policy that is sent as the policy in events for callers.
 
-    In the events for callers, those fields are sent separately from the policy.
+    The breaker settings, ``timeout_ms`` and ``explicit`` are reset to their defaults,
+    because the events carry them separately. As in ``for_callers``, the fields that
+    only replicas use are left out, and the result is None if nothing but defaults
+    remains.
     """
     return for_callers(
         replace(policy, breaker=DEFAULT.breaker, timeout_ms=0, explicit=())

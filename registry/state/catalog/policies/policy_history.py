@@ -44,14 +44,15 @@ class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     # True if the shares of the other versions were set by hand. They then keep their
     # proportions to each other when the canary's share changes.
     keeps_proportions: bool = False
-    # Set after a promotion: the versions that received calls before the promotion. If
-    # one of the split's shares named no version, an empty string stands for that share.
+    # The versions that received calls before the canary was promoted. This is set at
+    # the promotion. An empty string in the list means that the traffic split had a
+    # share that was not tied to any version.
     former: tuple[str, ...] = ()
     # Set while the release runs: how many instances of the old versions were listed
     # when the release began.
     old_instances: int = 0
-    # Schema 13: the rolled-back versions whose instances lookups no longer return; see
-    # ``unlistings``.
+    # The rolled-back versions that are hidden from lookups (since schema 13). The
+    # module ``unlistings`` hides their instances.
     unlisted: tuple[str, ...] = ()
 
 
@@ -84,7 +85,11 @@ def default_route(policy: Policy | None) -> Route | None:
 
 
 def size_of(change: PolicyChange) -> int:
-    """Estimate a change's size without encoding it, as encodings vary by version."""
+    """Estimate the size in bytes of a policy change.
+
+    The size of the encoded change is not used, because different versions of the
+    registry may encode the same change differently.
+    """
     routes = change.policy.routes if change.policy else ()
     return CHANGE_BYTES + sum([route_size(one, PART_BYTES, 0) for one in routes])
 
@@ -124,9 +129,11 @@ class PolicyHistory:
     def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:
         """Add the newest change to a service's history.
 
-        If the change names no release and leaves the default route unchanged, it
-        inherits the previous change's release. ``first`` is the state before the
-        change, and is used only if the service has no history yet.
+        A change that names no canary release and keeps the default route is taken to
+        belong to the same release as the previous change.
+
+        If the service has no history yet, the history starts with ``first``, which
+        describes the policy before this change. Otherwise ``first`` is ignored.
         """
         kept = self.entries.get(name, (first,))
         last, route = kept[-1], default_route(change.policy)

@@ -62,9 +62,10 @@ class Unlisting:
             if r.match
         }
         if route := default_route(policy):
-            # Leave out the split's last share. It names no version, so it would match
-            # the rolled-back versions too. But those versions have their own shares
-            # earlier in the split, and those shares decide whether they get calls.
+            # Ignore the last share of the default route's traffic split. That share is
+            # not tied to a version, so instances of the rolled-back versions would seem
+            # to get calls through it. In fact those versions have their own shares
+            # earlier in the split, which decide whether they get calls.
             self._routes[DEFAULT_ROUTE] = subsets_of(route)[:-1]
         self._requires_zone = policy.balancing.zone is ZoneUse.REQUIRE
         self._labels_of = labels_for(policy.routes)
@@ -77,9 +78,10 @@ class Unlisting:
         self._members: dict[str, list[Rank]] = {}
         self._places: dict[InstanceKey, tuple[Rank, tuple[str, ...]]] = {}
         self._changed: set[str] = set()
-        # For each role (the service, a tag or a route), the one rolled-back instance
-        # that stays listed for it, or None. If a role has no entry here, all its
-        # instances stay listed.
+        # Says which rolled-back instances stay listed for each role (the service, a tag
+        # or a route). If the value is a key, that one instance stays listed. If the
+        # value is None, the role needs no rolled-back instance. If the role has no
+        # entry, all its instances stay listed.
         self._spared: dict[str, InstanceKey | None] = {}
         # Maps each instance that is currently hidden from lookups to its version.
         self.hidden: dict[InstanceKey, str] = {}
@@ -118,9 +120,11 @@ class Unlisting:
         return is_rolled_back and is_not_elected
 
     def sparing_roles(self) -> list[str]:
-        """Return the roles that keep rolled-back instances listed.
+        """Return the reasons why some rolled-back instances are still listed.
 
-        A role is the service itself, a tag or a route.
+        Each reason is the name of a role: the service itself, a tag or a route. That
+        role has no usable instance of another version, so it still needs a rolled-back
+        one.
         """
         return [role for role in self._members if self._spared.get(role, True)]
 
@@ -189,13 +193,14 @@ class Unlisting:
 
 
 class Unlistings(Store):
-    """The services whose releases have unlisted versions."""
+    """Holds an ``Unlisting`` for each service that has hidden a rolled-back version."""
 
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Unlisting] = {}
-        # Has an entry for each service that the current command has changed. The entry
-        # holds the instances that were hidden under the service's previous policy.
-        # ``settle`` re-evaluates them.
+        # The services that the current command has changed. After the command,
+        # ``settle`` decides again which of their instances to hide. If a service's
+        # policy has changed, its value here lists the instances that were hidden under
+        # the old policy.
         self.due: dict[ServiceName, dict[InstanceKey, None]] = {}
         self.concerns_while = self.entries
 

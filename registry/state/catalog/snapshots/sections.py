@@ -131,8 +131,10 @@ def _spanning(state: State) -> Iterator[Section]:
         items=lambda: (state.elections.entries | state.outages.elections).items(),
         load=partial(_load_election, state),
     )
-    # This section also holds the maintenances of tombstones. After loading,
-    # ``connect_sections`` moves each of those maintenances back to its tombstone.
+    # This section has the maintenance modes of current registrations, and also those
+    # that are remembered for ended registrations (tombstones). Loading puts them all
+    # into one map. ``connect_sections`` then moves those of ended registrations back to
+    # the tombstones.
     yield Section(
         "maintenances",
         tuple[ServiceId, Drain],

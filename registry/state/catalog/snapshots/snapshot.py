@@ -59,15 +59,16 @@ class Header(msgspec.Struct, frozen=True, array_like=True, tag="header"):
     ended: int = 0
     drains: int = 0
     history: int = 0
-    # Schema 3.
+    # The number of circuit breakers (since schema 3).
     breakers: int = 0
-    # Schema 3.
+    # The number of policies (since schema 3).
     policies: int = 0
-    # Schema 4.
+    # The number of events that still wait to be shipped to a durable log (since schema
+    # 4).
     events: int = 0
-    # Schema 4.
+    # How many events were dropped because too many were waiting (since schema 4).
     events_lost: int = 0
-    # Schema 4.
+    # The log position up to which a leader has shipped all events (since schema 4).
     shipped: int = NEVER_SHIPPED
 
 
@@ -142,7 +143,13 @@ def _copy(section: Section) -> list[Any] | _Pairs:
 
 
 def _schema_beside_items(state: State) -> int:
-    """Return the lowest schema that a snapshot needs, ignoring its sections' items."""
+    """Return a first value for the schema in a snapshot's header.
+
+    Since schema 12, this is the schema that the cluster has agreed on. Before that, it
+    is the lowest schema that can hold the state, not yet considering the items in the
+    snapshot's sections. ``_chunks`` raises the value if those items need a newer
+    schema.
+    """
     if state.rules.counted_snapshots:
         return state.rules.schema
     if state.tombstones.gone.maintenance:
@@ -252,8 +259,9 @@ class Reader:
         if header is None:
             raise ValueError("a snapshot is empty")
         if header.counts is not None:
-            # Compare the header's counts with the items that were read, and not with
-            # the state, because loading one section may fill another.
+            # Check that each section had as many items as the header promises. Count
+            # the items that were read, not those that are now in the state, because
+            # loading one section may also add items that belong to another section.
             for tag in header.counts | self._taken:
                 _demand_count(tag, header.counts.get(tag, 0), self._taken[tag])
         for section in self._sections.values():

@@ -87,12 +87,16 @@ class Copies(Store):
     def returning(
         self, ended: Lease, when: When, cause: str
     ) -> Iterator[tuple[Lease, bool]]:
-        """Stop hiding the copies that only the registration of ``ended`` was hiding.
+        """Yield the hidden copies that can be shown again when a registration ends.
 
-        Yields each copy that the caller must show, and whether its checks begin as
-        passing. A copy is dropped instead if its sync cannot confirm that the instance
-        is alive (``vouches``). Call this before removing the ended registration's
-        instance, so that the address is never without an instance.
+        ``ended`` is the lease of that registration. A copy stays hidden if another
+        registration still has its address or id. Otherwise the copy is yielded, and the
+        caller must show it. It comes with a flag that says whether its checks begin as
+        passing. But if the copy's sync cannot confirm that the instance is alive (see
+        ``vouches``), the copy is dropped instead.
+
+        Call this before removing the ended registration's instance, so that the address
+        is never without an instance.
         """
         left, waiting = ended.registration, self._syncs.waiting
         if left.copy is not None:

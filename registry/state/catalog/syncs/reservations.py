@@ -1,8 +1,9 @@
-"""The service names that syncs have reserved for parts of their sources (schema 12).
+"""Stores the service names that syncs have reserved (since schema 12).
 
-The owner of a name is a part of the sync's source, such as a Kubernetes namespace. The
-catalog only stores the owner. The sync enforces the reservation: under that name, it
-registers no instances from any other part.
+A sync's source can have several parts, such as the namespaces of a Kubernetes cluster.
+The sync can reserve a service name for one part, which is then the name's *owner*. From
+then on, the sync registers no instances from other parts under that name. The catalog
+only stores the owner, and leaves it to the sync to enforce the reservation.
 
 1. A sync can reserve a name, but only an operator can change or end a reservation.
 2. A reservation outlives the copies, the lease and the record of its sync.
@@ -78,15 +79,16 @@ class Reservations(Store):
     def _replaceable(
         self, client: str, count: int
     ) -> Iterator[tuple[str, ServiceName]]:
-        """Yield the reservations to evict for a client's ``count`` new names, in order.
+        """Yield the reservations that may be evicted to make room for new ones.
 
-        The reservations are taken from the client that has the most. But if that client
-        would end up with fewer than ``client``, they are taken from ``client`` itself.
+        ``client`` wants to reserve ``count`` new names. Normally the client with the
+        most reservations loses some. But if it would then have fewer than ``client``,
+        the requesting ``client`` must give up its own reservations instead.
 
-        Names without copies come first. Names with copies follow, but only if they
-        belong to a client other than ``client``. Within each of these two groups, the
-        names of syncs that no longer have a record come first, and then those of the
-        syncs with the most names.
+        Names under which the sync has no copies are yielded first. Names that have
+        copies follow, but not if ``client`` is evicting its own names. Within each of
+        these two groups, the names of syncs that no longer have a record come first,
+        and then those of the syncs with the most names.
         """
         totals = {c: sum(map(len, share.values())) for c, share in self._shares.items()}
         most, loser = max(((n, c) for c, n in totals.items()), default=(0, client))

@@ -44,9 +44,10 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
     if is_remote(command.name):
         state.failovers.relink(command.name, records[command.name])
         if former is not None and bool(former.report.client) != bool(report.client):
-            # Token authentication was turned on or off. That can change whether
-            # stand-ins (the remote instances that are listed during a failover) are
-            # blocked from a name.
+            # Token authentication was turned on or off. During a failover, remote
+            # instances are blocked from the names of other local services, but not if
+            # the cluster runs without tokens. So those blocks must be evaluated again
+            # for all failed-over services.
             state.claims.changed.update(map(str.lower, state.failovers.entries))
     return Outcome(Code.OK, term)
 
@@ -124,11 +125,13 @@ def _end(state: State, service_id: ServiceId, when: When, cause: str) -> bool:
 
 
 def fits_its_sync(command: Register) -> bool:
-    """True if a copy's service name and id belong to the same datacenter as its sync.
+    """True if a Register command for a copy is valid for its kind of sync.
 
-    A copy from another datacenter must also set ``is_separate``, and must have no
-    check, TTL, machine or ``exclusive`` flag, since this cluster would act on such
-    fields.
+    The copy's service name and id must belong to the same datacenter as its sync.
+
+    A copy from another datacenter must also set ``is_separate``. And it must have no
+    check, TTL, machine or ``exclusive`` flag, because this cluster would act on those
+    fields, for example by probing the remote instance or expiring it.
     """
     there = command.datacenter
     if not there:
@@ -164,10 +167,12 @@ def obstacle(state: Stores, copy: Register) -> Code | None:
 def first_status(
     state: State, command: Register, slot: Slot | None
 ) -> tuple[Status, str] | None:
-    """Return a copy's initial status and cause, or None to use the normal rules.
+    """Return the status and cause with which a sync's copy is registered.
 
-    Rewriting a copy says nothing about its health, so the copy keeps its status if its
-    checks are unchanged.
+    If the sync's source reports trouble with the instance, that decides the status.
+    Otherwise, a probed copy that is registered again with the same checks keeps its
+    current status, because registering it again says nothing about its health. In all
+    other cases the result is None, and the rules for normal registrations apply.
     """
     assert command.copy is not None
     if command.copy.trouble:

@@ -73,7 +73,7 @@ class SyncRecord(
 
     @property
     def is_applied(self) -> bool:
-        """True if the sync ran with `--once`, so no further reports are expected."""
+        """True if the sync ran a single time (`--once`), and will not report again."""
         return self.report.is_stopping and not self.report.ttl_seconds
 
     def is_held_by(self, report: SyncReport) -> bool:
@@ -86,21 +86,27 @@ class SyncRecord(
         return is_same and self.term > 0
 
     def admits(self, fence: Fence) -> bool:
-        """True if a command's fencing token has the current term, and is not outdated.
+        """True if a command with this fencing token may take effect.
 
-        It is outdated if a later request of the same process has already taken effect.
+        ``fence`` is a pair. Its first part must equal ``term``, which shows that the
+        command comes from the process that runs the sync now. Its second part is the
+        request's sequence number. The command is refused if a later request of that
+        process has already taken effect.
         """
         return 0 < self.term == fence[0] and self.step <= fence[1]
 
     def vouches(self, service: ServiceName, alive_ms: int, now_ms: int) -> bool:
-        """True if this sync's hidden copy may be shown after a registration has ended.
+        """True if this sync can confirm that a hidden copy's instance is alive.
 
-        ``alive_ms`` is when the ended registration was last known to be alive. The sync
-        may have died on the same machine, and its copy would then list a dead instance.
-        To rule that out, a continuously running sync must have read its source and
-        reported to the registry. It must have sent that report recently, and well after
-        ``alive_ms``. If a wrong clock makes this test fail, the copy is only delayed
-        until the sync's next report.
+        The question arises when the instance's own registration ends, so that the copy
+        could be shown again. ``alive_ms`` is when that registration was last known to
+        be alive. The instance and the sync may have died together on one machine, and
+        showing the copy would then list a dead instance.
+
+        So a sync that runs continuously must have proved that it still works, by
+        reading its source and reporting to the registry. That report must be recent,
+        and well after ``alive_ms``. If a wrong clock makes this test fail, the copy is
+        only delayed until the sync's next report.
         """
         report = self.report
         if not self.term or any(service in one.services for one in report.unrenewed):
@@ -211,7 +217,11 @@ class Syncs(CopyIndex, Store):
         return service in self.services.get(name, ()) or service in waiting
 
     def is_by_holder(self, name: str, fence: Fence) -> bool:
-        """True if a command with this fence may change the sync's copies."""
+        """True if a command may change the copies of the sync ``name``.
+
+        The command's fencing token ``fence`` must show that it comes from the process
+        that runs the sync now, and is not outdated; see ``SyncRecord.admits``.
+        """
         record = self.records.get(name)
         return record is not None and record.admits(fence)
 

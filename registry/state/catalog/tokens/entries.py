@@ -59,7 +59,11 @@ class TokenEntry(
 
     @property
     def is_for_strangers(self) -> bool:
-        """True if the entry matches any subject, any group, or many namespaces."""
+        """True if the entry uses a wildcard that lets in a wide range of accounts.
+
+        That is the case if its subject or group is just `*`, or if the namespace of a
+        service account contains `*`.
+        """
         namespaces = (each.partition("/")[0] for each in self.service_account)
         is_for_all = any(not each.strip("*") for each in self.subject + self.group)
         return is_for_all or any("*" in namespace for namespace in namespaces)
@@ -79,7 +83,9 @@ class TokenEntry(
             return BY_SECRET + self.sha256
         if self.certificate:
             return BY_CERTIFICATE + self.certificate
-        # An entry without groups keeps the identity that it had before schema 15.
+        # Groups were added in schema 15. They are unpacked at the end of the tuple, so
+        # an entry without groups has the same hash, and thus the same identity, as
+        # before.
         parts = self.name, self.issuer, self.service_account, self.subject, *self.group
         return BY_ACCOUNT + hashlib.sha256(msgspec.msgpack.encode(parts)).hexdigest()
 

@@ -162,7 +162,11 @@ class StoredTokens(Store):
         return Outcome(Code.OK)
 
     def begin_cluster_at(self, position: int, saved_ms: int) -> None:
-        """Mark the tokens for review, because a restore can bring back removed ones."""
+        """Mark the tokens as needing a review, when a new cluster starts from old data.
+
+        Old data, such as a backup, can bring back tokens that were removed after it was
+        saved.
+        """
         self.marks.pop(COUNTED_SINCE_MS, None)
         had_tokens = self.marks.pop(LEFT_OUT, 0) or self.holders or self.removed
         # If an earlier restore has not been reviewed yet, keep that restore's backup
