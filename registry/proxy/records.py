@@ -127,9 +127,11 @@ class CallRecord:
         return None if self.span is None else self.span.begin_try(call, resend_count)
 
     def responded(self, status: int) -> None:
-        """Count the call in the metrics now, as its body may last for days.
+        """Record the response's status, and count the call in the metrics.
 
-        Status 0 stands for a TCP connection.
+        The call is counted now instead of when it ends, because a streamed response
+        body may last for days. A TCP connection has no HTTP status, so pass 0 once it
+        is connected.
         """
         self.status = status
         self._count(f"{status // 100}xx" if status else "connected")

@@ -337,7 +337,12 @@ def retry_or_raise(attempts: Attempts, error: ProxyError) -> None:
 
 
 def _reset(request: web.BaseRequest) -> None:
-    """Reset an HTTP/1.0 connection: a normal close would look like the body's end."""
+    """Reset the caller's connection if the caller uses HTTP/1.0.
+
+    This tells the caller that the response broke off. In HTTP/1.0, closing the
+    connection can mark the end of a body. So after a normal close, the caller would
+    take the partial body for a complete one.
+    """
     if request.version < (1, 1) and (transport := request.transport) is not None:
         reset_at_close(transport)
         transport.abort()

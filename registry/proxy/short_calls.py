@@ -115,7 +115,12 @@ class ShortCalls:
         return True
 
     def respond(self, wire: asyncio.Transport, response: bytes) -> None:
-        """Queue a response, to be sent before aiohttp can handle a later request."""
+        """Queue a response for the caller's connection ``wire``.
+
+        The response is written in the next iteration of the event loop. That is before
+        aiohttp can handle a later request on the same connection, so the responses stay
+        in order.
+        """
         self._write_soon()
         self._responses.append((wire, response))
 
@@ -142,7 +147,9 @@ class ShortCalls:
         instance = attempts.call.instance
         _, origin, host = pool.place_of(instance)
         if target.has_port:
-            # The instance may be the proxy itself; ``relay`` checks that.
+            # An instance with the proxy's own port number may be the proxy itself, and
+            # calling it would cause a loop. Leave the call to ``relay``, which checks
+            # the instance's whole address.
             if instance.port == self._port:
                 return False
             host = request.headers.get("Host", host)

@@ -172,11 +172,14 @@ def _needed_tags(call: Call, asked: Tags) -> Tags:
 
 
 def _holders(view: View, tags: Tags) -> set[str]:
-    """Return the instances to which connections that need ``tags`` may stay open.
+    """Return the instances that count as having all of ``tags``.
 
-    A frozen instance, such as a database's former primary, cannot remove a tag that it
-    has set itself. So an unhealthy instance's tags count only while no healthy instance
-    has the same tags.
+    A connection that needs these tags may stay open while its instance is in the
+    result.
+
+    An instance that has stopped responding, such as a database's former primary, cannot
+    remove a tag that it has set on itself. So if a healthy instance has the tags, the
+    unhealthy instances that also have them are left out.
     """
     entries = () if view.is_closed else view.entries
     every = (one for entry in entries for one in (entry.instance, *entry.others))

@@ -98,9 +98,12 @@ class ProxySpan:
         return trace.format_trace_id(number) if number else ""
 
     def begin_try(self, call: Call, resend_count: int) -> dict[str, str]:
-        """Make a try's span an HTTP client span, and return the headers to replace.
+        """Prepare the tracing of one try, and return its trace headers.
 
-        The headers include no baggage, so the caller's baggage passes unchanged.
+        The try's span gets the attributes of an HTTP client span. The returned headers
+        replace the caller's trace headers in the request to the instance.
+        OpenTelemetry's ``baggage`` header is not among them, so the instance gets that
+        header as the caller sent it.
         """
         if call.span is not None:
             call.span.set_attributes(self._method | of_try(call, resend_count))

@@ -50,8 +50,9 @@ _NAME_TIME = "service-registry-%Y%m%dT%H%M%SZ.snap"
 _SAVED = re.compile(r"service-registry-\d{8}T\d{6}Z\.snap")
 _PART = re.compile(r"\.(.+)\.[0-9a-f]{8}\.part")
 _ASIDE = re.compile(r"\.[0-9a-f]{16}(-[0-9a-f]+)?$")
-# File name suffixes for older snapshots that are kept. An older snapshot is kept if it
-# has a part that all newer snapshots lack: verified content, keys or tokens.
+# A new snapshot may be incomplete: its content could not be verified, or the keys or
+# the tokens were left out. An older snapshot is then kept if it has what the newer ones
+# lack. This maps what is lacking to the suffix for the older file's name.
 SUFFIXES = {VERIFIED: ".verified", "keys": ".with-keys", "tokens": ".with-tokens"}
 # An unfinished file that has not changed for this long was left by a killed process.
 PART_FOR_S = 600.0
@@ -120,12 +121,14 @@ class Pruned:
     # The number of the cluster's older snapshots whose file name shows a later time
     # than the name of the file just saved. This happens if a clock was wrong.
     misnamed: int
-    # Set if the cluster has lost writes, which shows in snapshots with a higher index
-    # than the file just saved. It is the name of the newest such snapshot, or empty.
+    # The name of the newest snapshot that has a higher log index than the file just
+    # saved, or "" if there is none. Such a snapshot shows that the cluster has lost
+    # writes.
     lost: str
-    # The name of a former cluster's newest snapshot, or empty. It is set only when a
-    # cluster saves its first snapshot and was not restored from any cluster in the
-    # directory. In that case, all disks may have been lost.
+    # Normally "". If the file just saved is its cluster's first snapshot, and that
+    # cluster was not restored from any other cluster in the directory, this is the name
+    # of the other clusters' newest snapshot. The new cluster may have started empty
+    # because all replicas lost their disks.
     former: str
     # Older snapshots that were kept because they have a part that the new snapshot
     # lacks. The key names the part: "verified", "keys" or "tokens".
@@ -192,14 +195,18 @@ def take_name(directory: Path, now: datetime, temporary: Path) -> Path:
 
 
 def set_aside(path: Path, summary: Summary) -> Path | None:
-    """Keep the old snapshot at ``path`` if the new one may contain less.
+    """Keep the old snapshot at ``path`` if replacing it could lose data.
 
-    ``summary`` describes the new snapshot. The new snapshot may contain less because
-    its cluster has begun with empty disks, or has lost writes. The old snapshot is also
-    kept if it has verified content, keys or tokens that the new snapshot lacks.
+    ``summary`` describes the new snapshot that is about to replace the old one. The old
+    file is kept under another name in two cases:
 
-    Returns the name under which the old file is kept, in the same directory, or None.
-    At most OTHERS files are set aside. Raises ArchiveRefused.
+    - The new snapshot may lack some of the old data, because its cluster has begun with
+      empty disks, or has lost writes.
+    - The old snapshot has something that the new one lacks: verified content, keys or
+      tokens.
+
+    Returns the path of the kept file, which is in the same directory, or None if no
+    file was kept. At most OTHERS files are set aside. Raises ArchiveRefused.
     """
     try:
         with closing(DirectoryFiles(path.parent).open_read(path.name)) as file:
@@ -424,21 +431,27 @@ def _is_after(files: list[Saved], other: list[Saved]) -> bool:
 
 
 def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
-    """Return the other clusters that could still be the newest.
+    """Return the clusters in ``others`` that could still be the newest one.
 
-    The cluster of ``files`` may come from a chain of restores. A cluster that one of
-    these restores replaced is ruled out.
+    ``files`` holds the snapshots of the cluster that seems to be the newest. That
+    cluster may have been restored from another cluster (its origin), which may itself
+    have been restored from a third, and so on. This function follows that chain
+    backwards, and rules out the clusters that the restores have replaced.
     """
     while others:
         origin = next(
             (o for o in others if came_from(files[0].cluster_id, o[0].cluster_id)), None
         )
         if origin is None:
-            # Earlier releases of the registry did not record a cluster's origin.
+            # No other cluster is recorded as this cluster's origin. But earlier
+            # releases of the registry did not record origins. So if just one other
+            # cluster is left, assume that it is the origin. If several are left, none
+            # of them can be ruled out.
             return others if len(others) > 1 else []
-        # When the operator restored from ``origin``, they saw every cluster that had
-        # later snapshots, and chose not to restore it. So only clusters older than
-        # ``origin`` are still candidates.
+        # The operator chose to restore from ``origin``, although they could see any
+        # clusters with later snapshots. That choice rules out those clusters, and
+        # ``origin`` itself has been replaced. What remains to be checked are the
+        # clusters whose last snapshot is older than that of ``origin``.
         others = [o for o in others if o is not origin and o[0].at_ms < origin[0].at_ms]
         files = origin
         if first_index(files[0].cluster_id) == 1:
@@ -447,9 +460,11 @@ def _rivals(files: list[Saved], others: list[list[Saved]]) -> list[list[Saved]]:
 
 
 def _undecided(why: str, clusters: list[list[Saved]]) -> Undecided:
-    """Build an Undecided error, with candidates from the largest clusters.
+    """Build the error that asks the operator to choose a snapshot.
 
-    To describe the candidates, this reads each such cluster's newest snapshot in full.
+    The error offers one snapshot from each of the largest clusters, up to MAX_SHOWN. To
+    describe what they contain, this reads the newest snapshot of each of these clusters
+    in full.
     """
     clusters = sorted(clusters, key=_size_bytes, reverse=True)
     shown = [_candidate(files) for files in clusters[:MAX_SHOWN]]

@@ -18,7 +18,9 @@ APART_S, WITHIN_S = 0.01, 1.0
 class Confirmations:
     """Lets concurrent requests share one round trip to the leader.
 
-    A request only joins a round trip that has not begun yet.
+    A request that arrives while a round trip is under way does not use that trip's
+    result. It waits for the next round trip, together with the other requests that
+    arrive before that one begins.
     """
 
     def __init__(self, consensus: Consensus) -> None:

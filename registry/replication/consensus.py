@@ -175,9 +175,10 @@ class ReplicaConsensus:
         return await self._replica.wait_stored(index, deadline_s=deadline_s)
 
     def may_apply(self, part: bytes) -> bool:
-        """True if a log entry yet to be applied may contain ``part``.
+        """True if a log entry that is not applied yet may contain ``part``.
 
-        See ``Consensus``.
+        ``part`` is a sequence of bytes to search for in this replica's log. See
+        ``Consensus`` for details.
         """
         return self._replica.may_apply(part)
 

@@ -95,9 +95,13 @@ class ReplicaContext:
     ) -> Applied[Outcome]:
         """Propose a client's command that counts against one of the catalog's limits.
 
-        If the limit is reached, the command is retried with the limit's reserve,
-        provided that the user's quota allows it. Raises the same errors as
-        ``Proposals``, and the limit's own error if there is no room.
+        The limit has a *reserve*: some extra room for users that have used little of
+        it. If the catalog refuses the command because the limit is reached, and the
+        user's quota allows it, the command is proposed again with permission to use the
+        reserve.
+
+        Raises the limit's own error (see ``_FULL``) if there is no room. Also raises
+        the same errors as ``Proposals``.
         """
         code, error, text = _FULL[limit]
         while True:

@@ -40,7 +40,11 @@ def is_leader_silent(view: ClusterView) -> bool:
 
 
 def is_sure_of_schema(view: ClusterView) -> bool:
-    """False if this replica has yet to apply log entries that may raise the schema."""
+    """True if this replica can rely on the schema version that it knows.
+
+    The result is False while the replica has yet to apply log entries that may switch
+    the cluster to a newer schema.
+    """
     if not view.recovered or view.may_schema_rise:
         return False
     return is_leader_silent(view) or (view.caught_up and not view.lag_s)
@@ -101,7 +105,12 @@ def reasons(view: ClusterView) -> dict[str, str]:
 
 
 def degraded(view: ClusterView) -> list[str]:
-    """Return the stable codes of all present problems, including a silent leader."""
+    """Return a code for each problem that this replica has now.
+
+    The codes are stable identifiers, such as "disk_low". They are those in
+    ``view.degraded``, plus LEADER_SILENT if the replica has caught up but no longer
+    hears from a leader.
+    """
     codes = list(view.degraded)
     if view.caught_up and is_leader_silent(view) and LEADER_SILENT not in codes:
         codes.append(LEADER_SILENT)

@@ -1,9 +1,11 @@
-"""After the upgrade to schema 6, the leader merges the spellings of each address.
+"""A leader task that normalizes the stored addresses after the upgrade to schema 6.
 
-From that schema on, the catalog compares addresses by value, so new registrations need
-no merging. But an instance may have a non-canonical spelling if it was registered
-earlier, or was restored from an older snapshot. Log commands move such instances to the
-canonical address, in batches (`catalog/instances/merging.py`).
+One address can have several spellings, such as ``fd00::a`` and ``fd00:0::a``. From
+schema 6 on, the catalog stores one standard (*canonical*) spelling, so new
+registrations need no change. But an instance may have another spelling if it was
+registered earlier, or was restored from an older snapshot. This task writes commands to
+the log that move such instances to the canonical address, in batches. Instances that
+end up at the same address are merged (`catalog/instances/merging.py`).
 """
 
 import asyncio
@@ -40,7 +42,10 @@ class Respelling:
         await asyncio.Event().wait()
 
     async def _move_all(self) -> bool:
-        """Move the non-canonical addresses, and return True if none is left."""
+        """Move instances and drains to the canonical spelling of their address.
+
+        Return True if all of them were moved, and False if a command failed.
+        """
         keys = await self._others()
         try:
             for start in range(0, len(keys), KEYS_AT_ONCE):
@@ -55,10 +60,11 @@ class Respelling:
         return True
 
     async def _others(self) -> list[Key]:
-        """Return the keys whose address is not in canonical form.
+        """Return the instance keys whose address is not spelled canonically.
 
-        The keys of drains come first, so that a drain still applies to its instance
-        after the instance has moved.
+        The result covers both drains and instances, and the keys of drains come first.
+        A drain is therefore moved to the canonical address before its instance, and
+        still applies when the instance arrives there.
         """
         found: dict[Key, None] = {}
         drained = (key for key, _ in self._catalog.drains.all())

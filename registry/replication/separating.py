@@ -1,8 +1,9 @@
-"""After the upgrade to schema 9, the leader splits stored registrations by their ids.
+"""A leader task that separates shared instances after the upgrade to schema 9.
 
-Before that schema, the registrations of Consul and Eureka clients shared one instance
-per address. New registrations are separate from the start, so each leader needs only
-one pass.
+Before schema 9, all Consul and Eureka registrations at one address shared one instance.
+From schema 9 on, each of them is an instance of its own, identified by its id. This
+task converts the registrations that were stored earlier. New registrations are separate
+from the start, so each leader needs to go through the catalog only once.
 """
 
 import asyncio

@@ -68,19 +68,23 @@ class Summary:
 
     @property
     def left_out(self) -> dict[str, int]:
-        """Maps each part that the backup lacks to the number of its missing entries.
+        """How many tokens and keys were left out of the backup.
 
-        "tokens" is listed before "keys", because a backup that includes the tokens
-        always includes the keys too.
+        The result maps "tokens" and "keys" to these counts, and omits a count of 0.
+        "tokens" comes first, because code that looks for a more complete older backup
+        goes through the names in order. A backup that has the tokens always has the
+        keys too, so it fills both gaps.
         """
         counts = {"tokens": self.tokens_left_out, "keys": self.keys_left_out}
         return {part: count for part, count in counts.items() if count}
 
     @property
     def lacks(self) -> list[str]:
-        """The parts that this file lacks.
+        """What this file lacks, compared with a complete and verified backup.
 
-        An older file that has those parts must be kept.
+        The result is ``[VERIFIED]`` if the file's content could not be verified.
+        Otherwise it names what was left out: "tokens", "keys", both or nothing. An
+        older file that has what this file lacks must be kept.
         """
         return [VERIFIED] if self.unverified else list(self.left_out)
 

@@ -25,7 +25,11 @@ from registry.state.locks.machine import LocksMachine, check_elections
 
 
 def may_be_large(command: bytes, agreed_schema: int) -> bool:
-    """True if this is a key-value command, and the agreed schema supports keys."""
+    """True if a command may exceed the usual size limit for commands.
+
+    Only commands of the key-value store may do so, and only once the cluster has agreed
+    on a schema that supports keys.
+    """
     return agreed_schema >= SchemaOf.keys and command.startswith(
         TYPE_PREFIX, TYPE_OFFSET
     )
@@ -47,7 +51,8 @@ class ReplicatedCatalog(CatalogMachine):
         # How many keys were left out of the last restored snapshot. Only backups can
         # leave keys out.
         self.keys_left_out = 0
-        # Called before a snapshot is restored, to free memory in steps.
+        # A hook that frees memory before a snapshot is restored. It returns an
+        # iterable, and each iteration does one step of that work.
         self.make_room: Callable[[], Iterable[None]] = tuple
         # Returns True once memory cannot hold the snapshot's state next to the current
         # state.
@@ -84,12 +89,13 @@ class ReplicatedCatalog(CatalogMachine):
         self.locks.applied()
 
     def agreed(self, schema: int) -> None:
-        """Start a restored cluster's lock delay, once its schema supports locks.
+        """Handle a newly agreed schema, which may turn on locks in a restored cluster.
 
-        A restored cluster must wait before it grants locks. If the backup's schema was
-        too old to store that delay, the delay starts only now. The delay is still
-        needed, because the former cluster may have been upgraded after the backup, and
-        may have granted locks.
+        A cluster that was restored from a backup must wait before it grants locks,
+        because locks from the former cluster may still be held. Normally the restore
+        starts that wait. But if the backup's schema was too old to support locks, the
+        wait could not be stored, so it starts here. It is needed even then: the former
+        cluster may have been upgraded after the backup, and may have granted locks.
         """
         super().agreed(schema)
         index, was_used = self.catalog.index, self.locks.store.was_used
@@ -150,9 +156,10 @@ class ReplicatedCatalog(CatalogMachine):
             raise ValueError(f"the snapshot could not be read: {error}") from error
 
     def free_replaced(self) -> Iterator[None]:
-        """Free the memory of states that snapshots have replaced.
+        """Free the memory of old states that restored snapshots have replaced.
 
-        This does not wait for further log entries.
+        Normally a little of that memory is freed with each log entry that is applied.
+        This method frees all of it, step by step, without waiting for more entries.
         """
         while self.free_some() or self.keys.free_some():
             yield

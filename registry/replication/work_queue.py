@@ -16,8 +16,9 @@ from collections.abc import Awaitable, Callable, Hashable, Iterable
 from contextlib import suppress
 from math import inf
 
-# The minimum timeout. A timer can fire a rounding error too early, and waiting for the
-# tiny remainder would spin.
+# ``wait_for_event`` uses a timeout of at least this length. Because of rounding, a
+# timer can fire slightly before its deadline. The calling loop would then wait again
+# and again for the tiny remaining time, which would be a busy loop.
 SHORTEST_WAIT_S = 0.001
 
 

@@ -18,11 +18,13 @@ MAX_WAITING = 16_384
 
 
 class WriteQueue:
-    """A weighted semaphore for writes, with a bounded queue.
+    """A semaphore that limits the writes in flight, with a bounded waiting queue.
 
-    Each successful ``enter`` must be followed by a ``leave`` with the same count.
+    The semaphore has ``max_under_way`` *places*. A task takes one or more places with
+    ``enter`` before it writes. After each successful ``enter``, it must give the same
+    number of places back with ``leave``.
 
-    Invariant: while any tasks wait, the first of them needs more places than are free.
+    Invariant: if tasks are waiting, the first of them needs more places than are free.
     """
 
     def __init__(
@@ -45,10 +47,12 @@ class WriteQueue:
         self._waiting = 0
 
     async def enter(self, deadline_s: float, count: int = 1) -> None:
-        """Wait for ``count`` places. ``count`` must not exceed ``max_under_way``.
+        """Take ``count`` places of the semaphore, waiting until they are free.
 
-        The wait fails if the queue is full or the deadline passes. The error is
-        NoLeader if the cluster has no leader, and Overloaded otherwise.
+        ``count`` must not exceed ``max_under_way``, the total number of places.
+
+        This fails if the waiting queue is full, or if the deadline passes. It then
+        raises NoLeader if the cluster has no leader, and Overloaded otherwise.
         """
         if count <= self._free and not self._turns:
             self._free -= count
@@ -80,7 +84,11 @@ class WriteQueue:
         return NoLeader(f"the cluster has no leader now, and {why}")
 
     def leave(self, count: int = 1) -> None:
-        """Give places back, and admit the next waiting tasks."""
+        """Give back ``count`` places that ``enter`` took.
+
+        Waiting tasks then get their places in order of arrival, for as long as enough
+        places are free.
+        """
         self._free += count
         while self._turns:
             turn, needed = next(iter(self._turns.items()))

@@ -1,8 +1,9 @@
-"""How long a breaker stays open. Pure arithmetic.
+"""Computes how long a circuit breaker stays open. Pure arithmetic.
 
-As with Envoy's ejection time, a breaker stays open longer after each ejection. One
-ejection is forgotten each time the breaker has stayed closed for as long as it was last
-open.
+A breaker counts how often it has ejected its instance. The higher that count, the
+longer the breaker stays open, as with Envoy's ejection time. The count goes down again
+while the breaker is closed. For example, if the breaker was last open for 30 s, the
+count drops by one for every 30 s that it stays closed.
 """
 
 from collections.abc import Callable
@@ -11,9 +12,11 @@ from registry.state.catalog.policies.policy import BreakerSettings
 
 
 def ejections_left(ejections: int, open_ms: int, closed_s: float) -> int:
-    """Forgive one ejection for each ``open_ms`` that the breaker has stayed closed.
+    """Return a breaker's count of ejections after ``closed_s`` seconds closed.
 
-    Return the number of ejections that remain.
+    ``ejections`` is the count when the breaker closed, and ``open_ms`` is how long it
+    was last open. The count drops by one for each full ``open_ms`` that the breaker has
+    stayed closed.
     """
     if open_ms <= 0:
         return ejections

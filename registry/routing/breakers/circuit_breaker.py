@@ -49,13 +49,15 @@ from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
 # may be late in applying the log entry that begins the round, and the report of the
 # round's last call takes time too.
 LATE_S = 1.0
-# A half-open breaker closes after this many rounds in a row without a trial call. In
-# that case the callers apparently do not use picks, and so will never make a trial
-# call. The exception is an instance's first ejection: a single round without a trial
-# call then closes the breaker, because most faults are short.
+# A half-open breaker waits for trial calls in rounds of ``half_open_timeout_ms``. If no
+# trial call is made in this many rounds in a row, the breaker closes anyway. The
+# callers then apparently do not ask the registry for picks, and so will never make a
+# trial call. After an instance's first ejection, one round without a trial call is
+# enough, because most faults are short.
 UNUSED_ROUNDS = 3
-# A breaker can close without any trial call. For this long afterwards the instance is
-# on probation: its first call counts like a trial call.
+# If a breaker closes although no trial call has tested its instance, the instance is
+# *on probation* for this long. Its first call in that time is treated like a trial
+# call: a success ends the probation, and a single failure can open the breaker again.
 PROBATION_S = 120.0
 # Replicas send an instance's successes to the leader only after they have learned that
 # one of its calls failed. Those successes arrive within this time of the first failure.
@@ -66,7 +68,9 @@ MONITOR = BreakerState.MONITOR
 
 # For each mode of a policy, the states that a breaker must leave in that mode.
 FORBIDDEN = {
-    BreakerMode.ENFORCE: (MONITOR,),  # A breaker in MONITOR ignores failures.
+    # A breaker in the state MONITOR ignores failures, so it could not eject its
+    # instance.
+    BreakerMode.ENFORCE: (MONITOR,),
     BreakerMode.MONITOR: (OPEN, HALF_OPEN),
     BreakerMode.DISABLED: (OPEN, HALF_OPEN, MONITOR),
 }
@@ -84,14 +88,20 @@ class _Trial:
 
 
 class CircuitBreaker:
-    """One instance's breaker at one leader.
+    """The circuit breaker of one instance, as the current leader tracks it.
 
-    Invariant: ``_window`` and ``_trial`` hold only calls that were picked since the
-    breaker's last transition. There are two exceptions: trial calls that passed in
-    earlier rounds, and a failed trial call that was excused because the other instances
-    did no better. While the breaker is half open, ``_window`` holds only the failed or
-    slow trial calls. It then shows which callers failed, so that their results at other
-    instances can be compared.
+    ``_window`` counts the recent calls, and ``_trial`` counts the trial calls.
+
+    Invariant: both hold only calls that were picked since the breaker's last
+    transition, with two exceptions:
+
+    - Trial calls that succeeded in earlier rounds stay in ``_trial``.
+    - If a trial call failed, but the breaker closed anyway because the other instances
+      did no better, that failure stays in ``_window``.
+
+    While the breaker is half open, ``_window`` holds only the trial calls that failed
+    or were slow. The leader uses it to see which callers made those calls, and then
+    checks how the same callers do at other instances.
     """
 
     __slots__ = (
@@ -221,11 +231,16 @@ class CircuitBreaker:
         return False
 
     def _is_older(self, counts: Counts, now_s: float) -> bool:
-        """True for successes that probably happened before the streak of failures.
+        """True if these successes probably happened before the current failures.
 
-        Other replicas send their earlier successes only when they learn of the
-        failures. These late reports must not end the streak if it is long enough to
-        open the breaker, and if at least two callers have failed in it.
+        A replica holds back its successes until it learns that a call to the instance
+        has failed. So old successes can reach the leader just after a streak of
+        failures, and would seem to end that streak. They are treated as old if all of
+        this holds:
+
+        - They arrive within SUCCESSES_S of the first failure.
+        - The streak is long enough to open the breaker.
+        - The failures in the streak come from at least two callers.
         """
         window, settings = self._window, self._settings
         if fails(counts) or window.row_source or now_s > window.first_s + SUCCESSES_S:
@@ -377,9 +392,9 @@ class CircuitBreaker:
     ) -> tuple[Event, str] | None:
         if self._mode is BreakerMode.DISABLED:
             return None
-        # The instance is on probation if its breaker has recently closed without a
-        # trial call. One failure then counts as if ``consecutive_errors`` failures had
-        # come before it.
+        # If the breaker has recently closed without a trial call, the instance is on
+        # probation (see PROBATION_S). A single failure should then reach the threshold
+        # for an ejection. So add ``consecutive_errors`` failures to the real ones.
         is_failing = self._window.consecutive and now_s < self._probation_ends_s
         before = self._settings.consecutive_errors if is_failing else 0
         cause = reason_to_eject(

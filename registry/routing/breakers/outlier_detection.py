@@ -76,9 +76,10 @@ RETRY_S = 1.0
 # The first and the longest pause after the catalog has refused an ejection because too
 # many instances are ejected. The pause doubles with each refusal.
 FIRST_WAIT_S, LONGEST_WAIT_S = 1.0, 8.0
-# After a service's elected leader is ejected, the next elected leader is expected to
-# get calls within this time. Failures that begin in this time count as inherited from
-# the former leader.
+# This applies to services that elect a leader among their instances. After the elected
+# instance is ejected, its successor is expected to get calls within this time. If the
+# successor's calls begin to fail that early, it has probably inherited the problem and
+# not caused it (``Lead.INHERITED``).
 HAND_OVER_S = 60.0
 # Connect errors trigger an early health check of an instance at most this often.
 CHECK_EACH_S = 1.0
@@ -121,7 +122,11 @@ class OutlierDetection(Listener):
             self._leadership.changed(keys)
 
     def restored(self) -> None:
-        """Do nothing: only followers get snapshots, and a new leader starts afresh."""
+        """Do nothing when this replica has restored a snapshot.
+
+        Only followers get snapshots, and a follower tracks no breakers. If it becomes
+        the leader later, it reads them from the catalog.
+        """
 
     def heard(self, position: int, command: Outcomes) -> None:
         if self._leadership is None:
@@ -372,9 +377,11 @@ class _Leadership:
             self._ready[key] = None
 
     def _own(self, key: Key) -> Instance | None:
-        """Return the local instance at a key, or None for a failover's stand-in.
+        """Return the instance at ``key`` if it is in this datacenter, or else None.
 
-        A stand-in may have the address of an instance that has ended here.
+        During a failover, ``key`` may lead to a stand-in from another datacenter,
+        because a stand-in may have the address of a local instance that has ended. The
+        leader runs no breakers for stand-ins.
         """
         instance = self._catalog.shown(key)
         return (
@@ -456,9 +463,10 @@ class _Leadership:
             return
         due_s, window = judged.breaker.due_s(), judged.breaker.window
         if window.consecutive and now_s < window.row_began_s + REPORTED_S:
-            # Evaluate the breaker again ``REPORTED_S`` after the streak of failures
-            # began. An instance that is its service's elected leader is not judged
-            # before then.
+            # Calls have just begun to fail in a row. If the instance is its service's
+            # elected leader, it is not judged until REPORTED_S after the first of these
+            # failures, because successes are reported later than failures. So evaluate
+            # the breaker again at that time.
             due_s = min(due_s or math.inf, window.row_began_s + REPORTED_S)
         if due_s is not None:
             self._due.put(key, due_s)

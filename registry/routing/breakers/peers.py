@@ -12,10 +12,12 @@ and asks whether these callers do better, or would do better, at a peer:
    gets calls from these callers, or would get them after ejections. The peer must also
    be old enough for any failures to have been reported.
 
-If a zone has only one caller and its calls fail, nothing shows whether the caller or
-the zone is broken. Rule 3 then ejects the zone's instances, which moves the calls to
-another zone. If the calls fail there too, rule 1 excuses the failed trial calls to the
-ejected instances, and keeps those instances listed for ``REMEMBERED_S``.
+For example, suppose that a zone has only one caller, and that its calls fail. Nothing
+shows whether the caller or the zone is broken. By rule 3, the instances in other zones
+count as working. So the leader ejects the instances in the caller's zone, and the calls
+move to another zone. If they fail there too, those peers count as failing by rule 1.
+The ejected instances then do no worse than their peers. So they are listed again even
+if their trial calls fail, and stay listed for ``REMEMBERED_S``.
 """
 
 from collections.abc import Callable, Iterator
@@ -51,12 +53,14 @@ MAX_SAMPLES = 1_000
 # pair takes about 1 kB.
 MAX_PAIRS = 10_000
 _SMALL = Window(buckets=1)
-# An instance counts as new for this long. A new instance without reports is not used as
-# a peer if it appeared after the suspected instance's first failure.
+# An instance counts as new for this long after it appeared. If a new instance has no
+# reports, that does not show that it works. So it is not used as a peer if it appeared
+# after the suspect's first failure.
 NEW_S = 30.0
-# This placeholder is used as the peer if all other instances are new, for example
-# during a deployment. It counts as slow, but not failing. So it can excuse a slow
-# instance, but does not keep a failing instance from being ejected.
+# If all other instances are too new to be peers, for example during a deployment, the
+# suspect is compared with this made-up peer. All calls to this peer count as slow, and
+# none as failed. So a slow suspect does no worse than the peer and is not ejected, but
+# a failing suspect can still be ejected.
 _UNTRIED = Peer(bad=(1.0, 1.0))
 
 # An instance, its weight in the traffic split, and its calls if any were reported.
@@ -81,11 +85,12 @@ class PeerFinder:
             MAX_SAMPLES, unit_bytes=0
         )
         self._found: dict[str, dict[Key, _Found]] = {}
-        # The latest calls of each caller to each instance. The cache key consists of
-        # the instance, its registration's generation, its breaker's epoch and the
-        # caller. It includes the generation and the epoch because replicas stop sending
-        # successes after a new registration or a breaker transition. Earlier failures
-        # must then no longer count.
+        # The latest calls of each caller to each instance. The cache key is (instance,
+        # the registration's generation, the breaker's epoch, caller). The generation
+        # changes when the instance registers anew, and the epoch changes with each
+        # transition of the breaker. After either change, replicas stop sending the
+        # instance's successes to the leader, so no success would outweigh the earlier
+        # failures. With a new cache key, those failures no longer count.
         self._latest: Cache[tuple[Key, int, int, str], SlidingWindow] = Cache(
             MAX_PAIRS, unit_bytes=0
         )
@@ -139,9 +144,10 @@ class PeerFinder:
             load = loads.get(other, float(is_spare))
             if other == key or one.is_ejected or not (peer or load):
                 continue
-            # A peer without reports is compared only if it is not new. A start time far
-            # in the future comes from a clock that is ahead, so it does not make the
-            # peer new.
+            # Use the instance as a peer if it has reports, or if it is not new. It is
+            # new if it started after ``new_ms``. But a start time far in the future
+            # must come from a clock that is ahead, so such an instance does not count
+            # as new.
             if peer or not new_ms < one.since_ms < new_ms + 2_000 * NEW_S:
                 in_all = (peer or Peer())._replace(load=load)
                 peers.append(self._as_seen_by(callers, one, in_all, now_s))
@@ -208,9 +214,10 @@ def _weight(one: Registration, split: Split) -> float:
 def _can_get_calls(one: Registration, policy: Policy) -> bool:
     """True if the policy can route calls to an instance.
 
-    If the policy has a failover, the result is True even for an instance that no route
-    uses. In the comparison of peers, such an instance represents the failover services,
-    which would take over the calls after an ejection.
+    If the policy names failover services, the result is True even for an instance that
+    no route uses. The reason is that the failover services would take over the calls
+    after an ejection. When the suspect is compared with its peers, the unused instance
+    takes the place of those services.
     """
     if policy.failover or not policy.routes or policy.routes[-1].match:
         return True

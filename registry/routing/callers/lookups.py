@@ -16,22 +16,26 @@ from registry.state.catalog.views import Catalog
 
 # The *ways* in which a caller can look up a service. The catalog stores these words.
 READ, WATCH, PICK, DNS = "read", "watch", "pick", "dns"
-# A prefix for a way of lookup (such as READ). It means that the lookup does not count
-# as a miss, even if the service lists no instance.
+# A lookup that finds no instance can count as a *miss*, which is a sign that the
+# service is down. With this prefix on its way, as in "found:pick", a lookup does not
+# count as a miss, even if the service lists no instance.
 FOUND = "found:"
-# A suffix for a way of lookup: the caller's protocol, if that protocol cannot follow
-# policies. DNS needs no suffix, as it is a way of its own.
+# Consul and Eureka clients cannot follow policies. To record that a caller uses one of
+# these protocols, a suffix is appended to its way of lookup, as in "read/consul". DNS
+# cannot follow policies either, but needs no suffix, because "dns" is a way of its own.
 BY_CONSUL, BY_EUREKA = "/consul", "/eureka"
 # The tags that a caller asks for are appended to its way of lookup, each after this
 # separator.
 TAG = "\0"
-# A suffix that replaces the tags if the caller's filters or zone matched no instance.
+# If the caller's filters or zone matched no instance, this suffix is appended to the
+# way of lookup in place of the tags. It is a separator with no tag after it.
 UNMATCHED = TAG
 MAX_SAID_CHARS = MAX_TAGGED_CHARS = 255
 # The maximum number of lookups in the buffer. Further lookups are dropped until the
 # reporter empties the buffer.
 MAX_PENDING = 100_000
-# The limit on the total number of clients in the sets that ``remember`` fills.
+# Each response cache has a set of the clients whose lookups are already recorded (see
+# ``remember``). All of these sets together hold at most this many clients.
 MAX_REMEMBERED = 100_000
 
 # One lookup: the service or ``callers.EVERYTHING``, the way of lookup, the name that
@@ -83,10 +87,12 @@ class Lookups:
         self.note((service, FOUND + way, said, token), address)
 
     def remember[T](self, noted: set[T], client: T) -> None:
-        """Add a client to ``noted``, the clients whose lookup is already recorded.
+        """Remember that a client's lookup of a cached response is recorded.
 
-        ``noted`` belongs to a response cache. ``take`` empties it at the end of the
-        reporter's round.
+        This adds ``client`` to ``noted``, a set that belongs to a response cache. While
+        the client is in that set, the cache need not record its lookups again. ``take``
+        empties the set at the end of the reporter's round, so that the client's next
+        lookup is recorded again.
         """
         if self._room:
             self._room -= 1

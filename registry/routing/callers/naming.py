@@ -24,9 +24,11 @@ class Naming:
         self._services: dict[str, list[str]] = {}
 
     def key(self, service: str, client: Client, *, is_direct: bool) -> DependencyKey:
-        """Return the key that identifies a client as a caller of ``service``.
+        """Return the key under which a client is stored as a caller of ``service``.
 
-        ``is_direct`` is False if the address may be that of a DNS resolver.
+        Pass ``is_direct=False`` if the lookup may have come through a DNS resolver. The
+        address in ``client`` may then be the resolver's, so it is not used to guess
+        which service the caller is.
         """
         said, token, address = client
         if said or token:

@@ -18,13 +18,18 @@ from registry.state.catalog.views import Catalog
 from registry.wire.traffic import Protocol
 
 PROTOCOLS: tuple[Protocol, ...] = get_args(Protocol)
-# The length of a stamp's time period. An active caller gets a new stamp once in this
-# time. A caller that has been silent for this long counts as stopped.
+# Time is divided into periods of this length, and a stamp holds the number of the
+# period in which the caller last used the protocol. So an active caller gets a new
+# stamp once per period. A caller that has been silent for this long counts as stopped.
 PERIOD_MS = 900_000
 
 
 def stamp(protocol: str, key: DependencyKey, at_ms: int) -> str:
-    """Return a stamp that says: this caller used ``protocol`` at ``at_ms``."""
+    """Return the text that records a caller's use of ``protocol`` at ``at_ms``.
+
+    This *stamp* consists of the protocol and the number of the time period, as in
+    ``consul@1965695``. ``key`` identifies the caller.
+    """
     return f"{protocol}{STAMP}{_period(key, at_ms)}"
 
 

@@ -1,21 +1,25 @@
 """Writes this replica's lookups to the Raft log; see ``catalog.outages``.
 
-    each second   new callers, lookups that found no instance (*misses*), and the
-                  first miss of each outage
-    each round    callers that became or stopped being steady, the last lookup times
-                  of infrequent callers, and the pulse
+A lookup that finds no instance is a *miss*. Time is divided into *rounds* of ROUND_S. A
+caller is *steady* if it makes lookups in every round. Instead of writing the last
+lookup time of each steady caller, a replica writes one timestamp for all of them, its
+*pulse*.
 
-A *round* lasts ROUND_S. A caller is *steady* if it makes lookups in every round. The
-*pulse* is one timestamp that confirms all steady callers of this replica at once.
+The reporter writes:
 
-The reporter compares what it has seen with the catalog, and does not remember what it
-has written. So a lost command or a restart needs no special case.
+- each second: new callers, misses, and the first miss of each outage;
+- each round: the callers that became steady or stopped being steady, the last lookup
+  times of infrequent callers, and the pulse.
+
+To decide what to write, the reporter compares what it has seen with the catalog. It
+does not remember what it has written. So a lost command or a restart needs no special
+case.
 
 Wall clocks may be wrong, so only log indexes and monotonic time decide whether a lookup
 counts as a miss.
 
-A loop over all lookups or callers sleeps between its steps (``spreading``). Commands
-are kept small, because a replica cannot pause while it applies a command.
+A loop over all lookups or callers sleeps between its steps (see ``spreading``).
+Commands are kept small, because a replica cannot pause while it applies a command.
 
 All steady callers together add about 2 KB a minute to the Raft log. An infrequent
 caller adds up to 75 bytes for each lookup.
@@ -59,22 +63,25 @@ from registry.wire.fields import ANY_NAME
 
 EACH_S = 1.0
 ROUND_S = 10.0
-# Each lookup lengthens the pause before the reporter's next pass by this time. The
-# pause never extends beyond the end of the round. During a pause, identical lookups are
-# merged into one, which keeps the reporter below 1 % of the CPU.
+# After the reporter has processed the buffered lookups, it sleeps for EACH_S, plus this
+# time for each lookup that it processed. The extra time never extends beyond the end of
+# the current round (ROUND_S). While the reporter sleeps, the buffer merges identical
+# lookups into one. That keeps the reporter below 1 % of the CPU.
 PAUSE_PER_LOOKUP_S = 0.000_5
 # The total time that one call of ``report`` may sleep between its steps.
 RESTS_S = 2.0
 WATCHES_EACH_S = 5.0
-# An open watch of an empty service counts as a miss only after this time. Tools that
-# watch all services need some time to end the watch of a finished job.
+# A client may watch a service that has no listed instance. That counts as a miss only
+# if the watch is still open after this time. The delay is for tools that watch all
+# services: when a job finishes and its instances go, such a tool needs some time to
+# close its watch of that job.
 WATCH_GRACE_S = 10.0
 # Several lookups that find no instance of a service count as one lookup if they all
 # happen within this time.
 LOOKS_APART_S = 5.0
-# A replica confirms that its continuously active callers are still active by writing
-# one timestamp, its *pulse*. The pulse can lag by two reporting rounds. If the pulse is
-# older than this, the replica has stopped.
+# A replica's *pulse* is one timestamp that says when its steady callers were last seen.
+# While the replica runs, its pulse can be up to two rounds old. If the pulse in the
+# catalog is older than this, the replica has stopped.
 PULSE_LAG_MS = 23_000
 # A caller's last lookup time is not written again while the stored time is more recent
 # than this.
@@ -129,9 +136,9 @@ class CallerReporter:
         # Like ``_missed``, but for lookups that do not count as a miss at once. The
         # service counts as down only after several of them.
         self._looked: dict[ServiceName, int] = {}
-        # ``_reports`` has the time and the log index of each run of ``report`` in the
-        # last LOOKS_APART_S. ``_settled_index`` is the log index of the newest run that
-        # is older than that.
+        # These two fields tell what the log index was LOOKS_APART_S ago. ``_reports``
+        # has the time and the log index of each run of ``report`` since then.
+        # ``_settled_index`` is the log index of the last run before then.
         self._reports: deque[tuple[float, int]] = deque()
         self._settled_index = 0
         self._idle: list[DependencyKey] = []
@@ -145,9 +152,10 @@ class CallerReporter:
         # of these scans ran WATCH_GRACE_S ago.
         looks = 1 + int(WATCH_GRACE_S / WATCHES_EACH_S)
         self._watch_indexes = deque([0] * looks, maxlen=looks)
-        # A lookup that finds no instance renews its service's outage only if the outage
-        # was last renewed at or before this log index. The index advances every
-        # MISS_EACH_S.
+        # While callers keep missing a service, the reporter renews the service's outage
+        # record now and then, so that the record does not expire. A renewal is due only
+        # if the last one was at or before this log index. Every MISS_EACH_S, this index
+        # is set to the current one.
         self._renewal_index = 0
 
     def counters(self) -> dict[str, float]:
@@ -228,8 +236,10 @@ class CallerReporter:
                 if outage and way == WATCH:
                     began_by = self._watch_indexes[0]
                     outage = missed_outage(self._catalog, service, began_by)
-                # If the service has lost its last instance, any lookup keeps the
-                # service's outage from expiring, even a lookup that is marked FOUND.
+                # A lookup that is marked FOUND normally does not count as a miss. The
+                # exception is a service that is down because it has lost its last
+                # instance (ENDED). Any lookup of such a service counts, and so keeps
+                # its outage record from expiring.
                 if outage and (
                     outage.reason is Reason.ENDED or not way.startswith(FOUND)
                 ):
@@ -245,9 +255,15 @@ class CallerReporter:
     ) -> None:
         """Record a lookup that found no instance.
 
-        The lookup counts as a miss at once if the outage is already known, or if the
-        lookup is a watch that has stayed open. Other lookups are sent to the catalog,
-        which records a miss once it has counted enough of them.
+        The lookup counts as a miss at once in these cases:
+
+        - The service's outage record already has a miss, or says that the service has
+          lost its last instance.
+        - The lookup is a watch that has stayed open for WATCH_GRACE_S.
+        - The cluster's schema is too old to count lookups.
+
+        Any other lookup is written to the log as a *look* (``NoteLooks``). The catalog
+        records a miss once it has counted enough looks.
         """
         is_known = outage.was_missed or outage.reason is Reason.ENDED
         watched_s = self._watches_s - self._watched_s.get(name, inf)
@@ -287,8 +303,10 @@ class CallerReporter:
 
     async def _end_round(self) -> None:
         callers = self._catalog.callers
-        # Also track the callers that the catalog marks as steady at this replica. The
-        # replica may have set those marks before a restart, and forgotten the callers.
+        # The catalog marks the callers that are steady at this replica, which means
+        # that they make lookups here in every round. After a restart, ``_seen`` may
+        # lack some of these callers. Add them, so that the next loop checks whether
+        # they are still steady.
         async for part in self._spreader.steps(self._steady()):
             for key in part:
                 if key not in self._seen and (stored := callers.entries.get(key)):
@@ -340,11 +358,14 @@ class CallerReporter:
         return state is ServiceState.UNKNOWN and name != EVERYTHING
 
     async def _write_due(self, commands: int, *, has_pulse: bool) -> None:
-        """Write the callers that are due, in at most ``commands`` commands.
+        """Write the callers whose records must be updated (``_due``) to the log.
 
-        The pulse is the time at which the least recent steady caller was seen. A caller
-        that has stopped is still marked as steady until it is written, and would hold
-        the pulse back. So the pulse goes into the last command.
+        This uses at most ``commands`` commands. With ``has_pulse``, it also writes this
+        replica's pulse, which is the oldest of its steady callers' last lookup times.
+
+        The pulse goes into the last command. A caller that has stopped making lookups
+        stays marked as steady until its record is updated. If the pulse were written
+        before that update, it would be that caller's old time.
         """
         for left in reversed(range(commands)):
             written, dropped = await self._take_due()

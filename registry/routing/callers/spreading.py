@@ -1,10 +1,13 @@
 """Spreads periodic background work over time, by sleeping between its steps.
 
-The pacer, which schedules long jobs, keeps each iteration of the event loop short, but
-lets a long job run in every iteration. If replicas share a CPU core, requests then
-queue behind that job. So the job sleeps between its steps. Each job has a total
-allowance of sleeping time. The sleeps get shorter as the allowance runs out, so the job
-is never delayed by more than the allowance.
+Long jobs are already cut into short steps by the *pacer*, so that no iteration of the
+event loop takes long. But the pacer lets a job run in every iteration, so the job can
+keep the CPU busy. If several replicas share a CPU core, requests then queue behind that
+job.
+
+This module therefore makes the job sleep between its steps. Each job has an
+*allowance*: the total time that it may sleep. The sleeps get shorter as the allowance
+runs out, so the job is never delayed by more than the allowance.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
@@ -17,8 +20,9 @@ STEP, REST_S = 200, 0.01
 # A command counts as this many steps of work, because all replicas must write and apply
 # it.
 COMMAND_STEPS = 10
-# The sleep after one step uses up at most this share of what is left of the job's sleep
-# allowance (``allowance_s``).
+# A job may sleep for ``allowance_s`` in total. The sleep after one step is at most this
+# fraction of the time that is still left, so the sleeps get shorter as that time runs
+# out.
 MAX_SHARE = 0.02
 
 Sleep = Callable[[float], Awaitable[object]]

@@ -1,9 +1,11 @@
-"""A task of the leader that keeps the traffic splits of releases up to date.
+"""A leader task that keeps the traffic splits of canary releases up to date.
 
-A version that appears during a release gets its share of the calls. A split is removed
-once it no longer divides the instances, because they are all on the same side. The
-leader never changes a split that was written by hand. Only instances in this datacenter
-count, and the split stays while a service is failed over.
+If a version appears during a release, this task gives it a share of the calls. The task
+also removes a split that no longer has any effect, for example because all remaining
+instances run the new version.
+
+The task never changes a split that was written by hand. It looks only at the instances
+in this datacenter, and leaves the split as it is while the service is failed over.
 """
 
 import asyncio

@@ -165,8 +165,10 @@ class Planner:
         release = self._release
         assert release is not None
         if self._would_swamp():
-            # Drop the split only during a running release. After a release, dropping it
-            # would give calls to a retired version again.
+            # Adapting the split would overload a few new instances. While the release
+            # is running, remove the split instead, so that all instances share the
+            # calls. After the release has ended, change nothing: without the split, a
+            # retired version would get calls again.
             return self.without_split() if self._is_running(release.version) else None
         canary = release.version if release.phase is ReleasePhase.RUNNING else ANY
         retired = self._retired(canary)
@@ -183,7 +185,14 @@ class Planner:
         return self._plan(pcts, retired, replace(release, keeps_proportions=False))
 
     def is_needless(self) -> bool:
-        """True if the split can be removed, as all instances are on one side of it."""
+        """True if the split no longer has a purpose, and can be removed.
+
+        During a release, that is so if all instances run the canary. After a release,
+        it is so if the versions that the release has replaced or retired have no
+        instances left, or are the only versions that have any. It is also so if
+        adapting the split would overload new instances (``_would_swamp``). But after a
+        release, a split whose proportions were set by hand is kept.
+        """
         release, versions = self._release, self._weights.keys()
         assert release is not None
         if release.phase is ReleasePhase.RUNNING:
@@ -193,12 +202,16 @@ class Planner:
         return (is_one_sided or self._would_swamp()) and not release.keeps_proportions
 
     def _would_swamp(self) -> bool:
-        """True if adapting the split would overload a few new instances.
+        """True if adapting the split would send too many calls to a few new instances.
 
-        This happens if two things coincide. The versions that had the main share of the
-        calls are gone, for example after a rollout that was completed without a
-        promotion. And the first instances of a later version have arrived. These few
-        instances would get all the calls that are now spread over many instances.
+        For example, a release gives 90 % of the calls to v1 and 10 % to the canary v2.
+        All v1 instances are then replaced with v2, but v2 is not promoted. As v1 has no
+        instances, the many v2 instances get all calls. Now the first instance of v3
+        arrives. An adapted split would give the 90 % of v1 to this one instance.
+
+        In general, the result is True if the versions that had the main share of the
+        calls are gone, and the versions that have arrived since have less total weight
+        than those that now take the calls.
         """
         release, weights = self._release, self._weights
         assert release is not None
@@ -230,8 +243,9 @@ class Planner:
     def _ended(self, version: str, phase: ReleasePhase, now_ms: int) -> Release:
         """Return the release record for a promotion or a rollback.
 
-        The record keeps the release's start time, so that the calls on which its
-        verdict was based are not discarded.
+        The record keeps the start time of the release that is ending. A different start
+        time would look like a new release, and ``comparisons`` would then discard the
+        calls on which the verdict was based.
         """
         last = self._release
         step_ms = max(now_ms, last.step_ms + 1 if last else 0)
@@ -269,9 +283,11 @@ class Planner:
         )
 
     def _abandoned(self, version: str) -> set[str]:
-        """Return the canary to retire if another version's release is running.
+        """Return the canary that a step for ``version`` leaves behind, to be retired.
 
-        Raises CanaryRefused if that canary still has an instance.
+        If a release of another version is running, the result is a set with that
+        release's canary. Otherwise the set is empty. Raises CanaryRefused if that
+        canary still has an instance, as it must then be promoted or rolled back first.
         """
         release = self._release
         if release is None or not self._is_running(release.version):
@@ -297,10 +313,14 @@ class Planner:
         return retired - {canary, ANY}
 
     def _has_others_in_use(self, canary: str) -> bool:
-        """False if shares besides the canary's get calls, but none has an instance.
+        """Check that the split's other versions exist, to detect a typo.
 
-        Such a split probably has a typo, such as `V1` for `v1`. A typo must not cause a
-        version to be retired.
+        Look at the versions that the split gives calls to, apart from the canary.
+        Return True if at least one of them has an instance, or if there are no such
+        versions.
+
+        False probably means that the split has a typo, such as `V1` for `v1`. The real
+        version then seems to get 0 %, but must not be retired because of that.
         """
         in_use = {version for version, pct in self._pcts.items() if pct} - {canary}
         return not in_use or not in_use.isdisjoint(self._weights)
@@ -343,7 +363,9 @@ class Planner:
         is_too_large = len(msgspec.json.encode(policy)) > rules.MAX_POLICY_BYTES
         if is_too_large or len(policy.routes) > rules.MAX_ROUTES:
             raise CanaryRefused(f"the policy of {self._name} has no room for a split")
-        # A version stays unlisted through later releases, for as long as it is retired.
+        # A rollback can *unlist* a version, so that lookups no longer return its
+        # instances. Carry that mark over from the previous release record, for as long
+        # as the version stays retired.
         marked = release.unlisted + (self._release.unlisted if self._release else ())
         unlisted = tuple(version for version in named if version in marked)
         return Plan(policy, replace(release, unlisted=unlisted))

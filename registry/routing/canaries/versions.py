@@ -46,7 +46,11 @@ NOT_COMPARED = "none of its calls has been compared yet"
 
 
 class Shares(NamedTuple):
-    """Where the ordinary calls of a service go under a policy, by version."""
+    """How a policy divides a service's calls among its versions.
+
+    This covers the calls that match none of the conditions in the policy's routes.
+    ``pcts`` maps each version to its percentage of these calls.
+    """
 
     policy: Policy
     pcts: dict[str, float]
@@ -129,9 +133,11 @@ class Versions:
         return versions
 
     async def prepare(self, name: str) -> Shares | None:
-        """Compute a large service's shares, yielding to the event loop in between.
+        """Compute in advance how a large service's calls are divided by version.
 
-        Returns None for a small service, whose shares ``versions`` computes itself.
+        This takes long for a large service, so it yields to the event loop between its
+        steps. Pass the result to ``versions`` as ``prepared``. For a small service the
+        result is None, and ``versions`` does the computation itself.
         """
         service, lane = callee_in(self._catalog, name), self._pacer.lane("traffic")
         if service.view is None or len(service.view.instances) <= MAX_UNPACED:

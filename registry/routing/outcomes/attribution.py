@@ -20,8 +20,9 @@ from registry.support.names.remote_names import is_remote
 
 # The most addresses whose last ended registration is remembered.
 MAX_ENDED = 10_000
-# The most tombstones that are indexed at once from each of the catalog's two lists of
-# tombstones. Indexing that many takes some milliseconds.
+# A *tombstone* is the catalog's record of a registration that has ended. The catalog
+# has two lists of them. One update of our index by address reads at most this many
+# tombstones from each list, which takes some milliseconds.
 MAX_AT_ONCE = 2_000
 
 # The address that was called, and the version of the instance at that address.
@@ -55,12 +56,14 @@ class Attribution:
     def of_name(
         self, service: str, name: str, present: Instance | None, latency_ms: float
     ) -> Called | None:
-        """Return the address and version that a call went to.
+        """Return the address and version that a call went to, or None if unknown.
 
-        ``name`` is the id or address in the report, and ``present`` is the instance
-        that has it now. If ``present`` has replaced an earlier registration at that
-        address, and the call began before the earlier registration ended, the call
-        counts for the earlier registration.
+        ``name`` is the id or address by which the report names the instance.
+        ``present`` is the instance that has this id or address now, if there is one.
+
+        The call normally counts for ``present``. But ``present`` may have replaced an
+        earlier registration at the same address while the call was running. If the call
+        began before that earlier registration ended, it counts for the earlier one.
         """
         if present is None:
             ended = self._ended_at(service, name)

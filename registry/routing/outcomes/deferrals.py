@@ -1,26 +1,27 @@
 """Lets callers delay their reports of successes while a replica is busy.
 
 If the response to a report has ``defer_ms``, the caller may delay reporting its fast
-successes for that long (a *deferral*). When a failure appears in the log, the caller
-gets the event "report". The caller then sends the delayed successes, and stops
-deferring.
+successes for that long. This is a *deferral*. When a failed call to the service appears
+in the log, the replica sends the caller the event "report". The caller then sends the
+delayed successes, and stops deferring.
 
-Breakers and alerts assume that no call has succeeded if no success is reported. Three
-rules keep that assumption true:
+Breakers and alerts rely on timely reports: if they see failures but no successes, they
+conclude that no call succeeds. Three rules keep deferrals from misleading them:
 
-1. **A deferral is shorter than the breaker's window, and covers only the instances in
-   the caller's last report.** So when an instance first fails, the replicas already
-   have recent successes from each of its callers, and the leader need not wait for
-   more.
+1. **A deferral is shorter than the breaker's sliding window, and covers only the
+   instances in the caller's last report.** So when an instance first fails, the
+   replicas already have recent successes from each of its callers. The leader need not
+   wait for more.
 2. **The first failure at any replica ends all deferrals for that service.** The
-   deferred successes then arrive within the normal reporting delay, for which breakers
-   and alerts wait anyway. The event that ends a deferral is sent on a watch stream, so
-   a caller may defer only while it watches the service.
-3. **Deferred successes count in rates, but do not end a streak of failures, and do not
-   count as trial calls.**
+   deferred successes then arrive within the normal reporting delay, and breakers and
+   alerts wait for that long anyway. The event "report" is sent on a watch stream, so a
+   caller may defer only while it watches the service.
+3. **Deferred successes count when rates are calculated.** But they do not end a streak
+   of failures, and do not count as trial calls.
 
-A replica's load is measured by the reports that it would get without deferrals. CPU use
-would be a bad measure, because deferrals reduce the CPU use.
+To decide whether it is busy, a replica estimates how many reports it would get without
+deferrals. It does not look at its CPU use, because the deferrals themselves reduce the
+CPU use.
 """
 
 from math import inf
@@ -82,10 +83,11 @@ class Deferrals(Listener):
                 self._fail(counts.key[0])
 
     def _fail(self, service: str) -> None:
-        # Tell callers to stop deferring their reports. Normally they have stopped
-        # already if the previous failure was less than PERIOD_S ago. But near the end
-        # of that time, another replica may have allowed them to defer again, so tell
-        # them then too.
+        # A call to the service has failed, so its callers must stop deferring their
+        # reports. If the previous failure was less than PERIOD_S ago, they have
+        # normally stopped already, and need not be told again. The exception is the
+        # last SUCCESS_S of that time: by then, another replica may already have allowed
+        # them to defer again.
         if self._calm_s(service) > PERIOD_S - SUCCESS_S:
             self.ended.put(service, None)
         self._failed_s.put(service, self._now_s())
@@ -94,10 +96,12 @@ class Deferrals(Listener):
         return self._now_s() - self._failed_s.get(service, -inf)
 
     def add_load(self, instances: int, deferred_ms: int) -> None:
-        """Add one report to this replica's load.
+        """Add one request with reports to this replica's load.
 
-        ``instances`` is the number of instances in the report, and ``deferred_ms`` is
-        the sum of the times for which their counts were deferred.
+        ``instances`` is the number of instances that the request reports on. The caller
+        may have deferred the counts of each of them, and ``deferred_ms`` is the sum of
+        these delays. Without deferrals, the caller would have sent one more report for
+        every SUCCESS_S of delay, so these reports are added to the load too.
         """
         self._load += instances + deferred_ms / 1_000 / SUCCESS_S
         if (took_s := self._now_s() - self._since_s) >= PERIOD_S:

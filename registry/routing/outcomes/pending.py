@@ -1,17 +1,22 @@
 """Buffers reported calls in bounded memory, to write each to the log at most once.
 
-Each instance has a window of buckets, with one tally for each reporter:
+Each instance has a sliding *window* of its recent calls. The window is divided into
+*buckets*, each of which covers a span of time or a number of calls:
 
     older  [ bucket | bucket | ... | bucket ]  newest
 
-A window becomes *due* when a call fails, or while the instance's breaker is not closed.
-``take`` moves due windows into a ``Batch`` for the log. If the log has certainly not
-accepted that batch, ``give_back`` returns the calls to their windows.
+A bucket has one *tally* for each *reporter*. A reporter is a client that reports its
+calls, and its tally counts its successes and failures.
 
-While all calls succeed, nothing needs to be sent: old buckets are dropped and the log
-gets no write. After a failure the whole window is sent, since the leader needs the
-successes for its rates. While the failure is in the window, later successes are sent
-too, but are batched for up to ``SUCCESS_WAIT_S``.
+A window is *due* when its calls must be sent to the leader. It becomes due when a call
+fails, or while the instance's breaker is not closed. ``take`` moves the calls of the
+due windows into a ``Batch`` for the log. If the log has certainly not accepted that
+batch, ``give_back`` returns the calls to their windows.
+
+While all calls succeed, nothing needs to be sent: old buckets are dropped, and nothing
+is written to the log. After a failure the whole window is sent, since the leader needs
+the successes to calculate the failure rate. While the failure is in the window, later
+successes are sent too, but are batched for up to ``SUCCESS_WAIT_S``.
 """
 
 import math
@@ -26,7 +31,8 @@ from registry.state.catalog.commands import Counts, Heard, Key, PickReport
 from registry.state.catalog.policies.policy import Window, WindowType
 
 MAX_INSTANCES = 100_000
-# The most tallies in all windows together. Each takes some hundred bytes.
+# A tally holds one reporter's call counts in one bucket, and takes a few hundred bytes.
+# The windows of all instances together hold at most this many tallies.
 MAX_TALLIES = 400_000
 # The most reports that wait to be forwarded to the replica that made their pick. Beyond
 # this limit, the oldest report is dropped.
@@ -46,10 +52,13 @@ PICKS_AT_ONCE = 500
 BYTES_AT_ONCE = 64 * 1024
 # How long successes wait to be batched with others.
 SUCCESS_WAIT_S = 1.0
-# Successes that were reported at least this long ago are marked as old. Old successes
-# do not end a streak of failures at the leader. OLD_S is shorter than the time after
-# which a hanging call is reported as overdue. So when that report arrives, the
-# successes from before the hanging call already count as old.
+# If an instance's last success was reported at least this long ago, its successes are
+# marked as old when they are sent. At the leader, old successes do not end a streak of
+# failures.
+#
+# This matters when calls hang. A client reports a hanging call as overdue only after a
+# wait that is longer than OLD_S. So when that report arrives, the successes from before
+# the hanging call already count as old.
 OLD_S = 4.0
 
 _NEVER_S = -math.inf
@@ -62,8 +71,9 @@ _encoder = msgspec.msgpack.Encoder()
 class Bucket:
     """The calls in one slice of a sliding window, counted for each reporter."""
 
-    # In a time window, the number of the bucket's time span. In a count window, a
-    # running number.
+    # Orders the buckets of a window. If the window covers a fixed time, this is the
+    # bucket's start time divided by the length of a bucket. If the window covers a
+    # fixed number of calls, the buckets are simply numbered 0, 1, 2 and so on.
     number: int
     tallies: dict[str, Tally] = field(default_factory=dict)
     calls: int = 0
@@ -95,7 +105,9 @@ class PendingWindow:
         self.window = window
         self._buckets: list[Bucket] = []
         self._reporters: set[str] = set()
-        # The tallies whose latest calls failed. A success resets their streaks.
+        # The tallies (the counts of one reporter in one bucket) whose latest calls
+        # failed. They are listed here so that the next success can reset their counts
+        # of consecutive failures.
         self._failing: list[Tally] = []
         # The time of the last failure, and the number of calls since then.
         self._failed_s = _NEVER_S
@@ -104,7 +116,10 @@ class PendingWindow:
 
     @property
     def tallies(self) -> int:
-        """The number of tallies, which measures the window's memory."""
+        """The number of ``Tally`` objects in this window's buckets.
+
+        ``PendingOutcomes`` uses this number to limit the memory of all windows.
+        """
         return sum([len(bucket.tallies) for bucket in self._buckets])
 
     @property
@@ -119,7 +134,9 @@ class PendingWindow:
     def add(self, reporter: str, counts: Counts, now_s: float) -> int:
         """Count calls that have just ended.
 
-        Return the change in the number of tallies that this window holds.
+        Return by how much the number of ``Tally`` objects in this window has changed,
+        so that ``PendingOutcomes`` can track its memory. The result is negative if more
+        of them expired than were added.
         """
         count, added = calls(counts), 0
         bucket = self._buckets[-1] if self._buckets else None
@@ -179,10 +196,12 @@ class PendingWindow:
         self._failed_s, self._since_failure = now_s, 0
 
     def has_failed(self, now_s: float) -> bool:
-        """True if the window has had a failure, even one that was already sent.
+        """True if a call has failed recently, so that successes must be sent too.
 
-        The first success after a failure is always sent to the leader, because it ends
-        the leader's count of consecutive failures.
+        A failure is recent while it is within the window's length, even if it has
+        already been sent. The result is also True if no call has been counted since the
+        last failure, however long ago that was. The leader must get the first success
+        after a failure, to reset its count of consecutive failures.
         """
         if self._failed_s == _NEVER_S:
             return False
@@ -193,7 +212,11 @@ class PendingWindow:
         return now_s - self._failed_s < self.window.size / 1000
 
     def expire(self, now_s: float) -> int:
-        """Drop the buckets that are too old. Return how many tallies they held."""
+        """Drop the buckets that have slid out of the window.
+
+        Return how many ``Tally`` objects they held, so that ``PendingOutcomes`` can
+        track its memory.
+        """
         buckets, window, expired = self._buckets, self.window, 0
         if window.type is _COUNT:
             left = self.calls
@@ -211,7 +234,10 @@ class PendingWindow:
         return tallies
 
     def items(self, key: Key, now_s: float) -> tuple[Heard, ...]:
-        """Return the items for the log, one for each reporter."""
+        """Sum up this window's calls for each reporter, to send them to the leader.
+
+        Each sum is returned as one item for an ``Outcomes`` command.
+        """
         sums: dict[str, Tally] = {}
         for bucket in self._buckets:
             for reporter, tally in bucket.tallies.items():
@@ -234,9 +260,10 @@ class PendingWindow:
         """Put back the buckets from the last ``take_out``, as they were not sent."""
         kept = self._buckets
         if taken and kept and kept[0].number <= taken[-1].number:
-            # The last bucket that is put back covers the same part of the window as the
-            # first bucket in ``kept``. Merge the two. Otherwise each attempt to send
-            # them would add a bucket.
+            # Calls have arrived since ``take_out``, and have started a new bucket for
+            # the same part of the window as the last bucket that is put back. Merge
+            # these two buckets. Otherwise each failed attempt to send would leave the
+            # window with one more bucket.
             last, first = taken[-1], kept.pop(0)
             for reporter, tally in first.tallies.items():
                 last.tallies.setdefault(reporter, Tally()).add(tally)
@@ -291,10 +318,14 @@ class Batch:
 
 
 class PendingOutcomes:
-    """All outcomes that this replica has not sent yet. Owned by the event loop.
+    """All reported calls that this replica has not written to the log yet.
 
-    Invariant: each instance in ``_due`` has a window. While anything is due, or a
-    report of a pick is waiting, ``due_s`` is finite.
+    The event loop owns this object. ``_windows`` has each instance's buffered calls.
+    ``_due`` lists the instances whose calls must be sent, and ``_picks`` has the
+    reports that must be forwarded to other replicas.
+
+    Invariant: each instance in ``_due`` is also in ``_windows``. While ``_due`` or
+    ``_picks`` is not empty, ``due_s`` is finite.
     """
 
     def __init__(
@@ -335,10 +366,14 @@ class PendingOutcomes:
         is_on_trial: bool,
         now_s: float,
     ) -> None:
-        """Add calls that were picked since the breaker's last transition (``epoch``).
+        """Buffer reported calls to an instance, and schedule them if they must be sent.
 
-        Successes are normally sent only after a failure. With ``is_on_trial`` (the
-        breaker is half open or in the state ``monitor``), every call is due at once.
+        ``epoch`` identifies the last transition of the instance's breaker. The calls
+        must have been picked after that transition.
+
+        Failures are sent at once. Successes are normally sent only if a call has failed
+        recently. But with ``is_on_trial``, all calls are sent at once. Set it if the
+        breaker is half open or in the state ``monitor``.
         """
         pending = self._windows.get(key)
         if pending is None or not pending.is_of(epoch, window):
@@ -365,10 +400,11 @@ class PendingOutcomes:
             self._make_room()
 
     def failed_elsewhere(self, key: Key, epoch: int, now_s: float) -> None:
-        """Schedule an instance's successes for sending, as it has failed elsewhere.
+        """Note that another replica has reported failed calls to an instance.
 
-        Another replica has reported failures. The leader needs both the failures and
-        the successes to calculate the instance's failure rate.
+        This schedules the successes that this replica has buffered for the instance, to
+        be sent at once. The leader needs both the failures and the successes to
+        calculate the instance's failure rate.
         """
         pending = self._windows.get(key)
         if pending is None or pending.epoch != epoch:
@@ -387,7 +423,11 @@ class PendingOutcomes:
         self.due_s = min(self.due_s, now_s)
 
     def epoch(self, key: Key) -> int | None:
-        """Return the breaker epoch of an instance's window; None without a window."""
+        """Return the breaker epoch in which an instance's buffered calls were picked.
+
+        The epoch identifies the breaker's last transition. Returns None if this replica
+        has no window of calls for the instance.
+        """
         pending = self._windows.get(key)
         return None if pending is None else pending.epoch
 

@@ -141,12 +141,15 @@ class Report(Struct, frozen=True, gc=False):
     # failure. Otherwise it is counted in ``given_up``.
     given_up: int = 0
     hung: int = 0
-    # How many of the ``timeout`` calls had also hung.
+    # How many of the ``timeout`` calls also count as hung. A call has hung if it waited
+    # so long that this counts against its instance (see ``selection.hung_calls``).
     hung_timeouts: int = 0
-    # ``overdue`` counts the running calls that have just become overdue, and
-    # ``waiting`` counts all overdue calls that are still running. An overdue call is
-    # reported again when it ends. That later report counts the call in ``excused``, so
-    # that breakers do not count it twice.
+    # A call is *overdue* if it is still running after an unusually long time. The
+    # client reports such a call without waiting for its end. ``overdue`` counts the
+    # calls that have just become overdue, and ``waiting`` counts all overdue calls that
+    # are still running. When an overdue call ends, it is reported again. That second
+    # report also counts it in ``excused``, so that breakers do not count the call
+    # twice.
     overdue: int = 0
     waiting: int = 0
     # The longest wait of any call that has ended.
@@ -158,9 +161,10 @@ class Report(Struct, frozen=True, gc=False):
     # The calls ended within this many ms before the report. 0 means that they have just
     # ended.
     window_ms: int = 0
-    # ``deferred_ms`` is how much longer than usual the caller has held back this
-    # report. ``are_old`` is True if even the last success is older than the normal
-    # reporting delay.
+    # A busy replica may allow a caller to delay its reports of successes (see
+    # ``deferrals``). ``deferred_ms`` is how much longer than usual the caller has held
+    # back this report. ``are_old`` is True if all successes in the report, even the
+    # newest, happened longer ago than a report normally takes to arrive.
     deferred_ms: int = 0
     are_old: bool = False
     # The latencies of some of the counted calls.
@@ -278,9 +282,10 @@ class Reports(Listener):
             others = frozenset(one.node_id for one in replicas) - {view.node_id}
         defer_ms = self._defer_ms(reports) if may_defer else {}
         for report in reports:
-            # If the client is allowed to defer its next reports of successes, set
-            # ``deferred_ms`` to at least 1. The code that calculates call rates then
-            # knows that those reports may arrive late.
+            # The code that calculates call rates treats a ``deferred_ms`` above 0 as a
+            # sign that the client's reports may arrive late. So if our response allows
+            # the client to defer its next reports, use at least 1, even if this report
+            # was not deferred.
             deferred_ms = report.deferred_ms or int(report.service in defer_ms)
             if are_calm and self._add_calm(report, deferred_ms, reporter, add_traffic):
                 answers["accepted"] += 1
@@ -332,9 +337,10 @@ class Reports(Listener):
     def _add_calm(
         self, report: Report, deferred_ms: int, reporter: str, add: AddTraffic | None
     ) -> bool:
-        """Count a report of only successes on the fast path.
+        """Try to count a report on the fast path.
 
-        Return False if the report needs the normal path.
+        The report must contain nothing but successes. Return True if it was counted,
+        and False if it must be handled the normal way.
         """
         service, name, ok = report.service, report.instance, report.ok
         known = self._targets.get(service)
@@ -565,10 +571,13 @@ class Reports(Listener):
             given_up = round(report.given_up * share) * has_given_up + hung
             sample_ms = report.sample_ms
             if share < 1:
-                # The counts were scaled down, so omit the statistics of first tries.
+                # ``first_tries`` covers the report's whole time, so it does not match
+                # the counts that were scaled down. Omit it.
                 first = None
-        # Overdue calls at an instance that is no longer listed can prolong an outage,
-        # but cannot begin an outage.
+        # Calls that are overdue and still waiting are a sign that the service is down.
+        # Count them if their instance is listed. If it is no longer listed, count them
+        # only if the service is down already. They can then prolong that outage, but
+        # cannot start one.
         is_in_use = (
             report.waiting and named and (_is_listed(named) or self._is_down(service))
         )
@@ -636,12 +645,15 @@ class Reports(Listener):
         return "forwarded"
 
     def _matters(self, report: Report) -> bool:
-        """Return whether the replica that made the pick needs this report.
+        """True if this report must be forwarded to the replica that made the pick.
 
-        That replica needs reports of failures, and of calls to instances whose breaker
+        That replica needs the report if the call failed, or if the instance's breaker
         is half open or in the state ``monitor``. If a report is not forwarded, the
-        pick's lease simply expires. This replica knows which instance was called only
-        if the report names the instance in addition to the pick's id.
+        pick's lease simply expires.
+
+        A pick's id does not tell this replica which instance was called. So unless the
+        report also names the instance, it is forwarded whenever any breaker is in one
+        of those two states.
         """
         service = self.service_of(report) or report.service
         settings = self._gatherer.settings(service)
@@ -664,8 +676,10 @@ class Reports(Listener):
             return "ignored"
         key = key_of(instance.registration)
         if report.waiting and self._is_down(key[0]):
-            # The callers are stuck, so no new calls will show which instances hang.
-            # Therefore count each call that is still waiting as a failure once more.
+            # The service is down, and its callers are stuck in calls that hang. They
+            # make no new calls that could show the breakers which instances are at
+            # fault. So each time a call is reported as still waiting, count it as
+            # another failure.
             report = replace(report, overdue=report.waiting)
         if report.are_old and _is_on_trial(instance.breaker):
             report = replace(report, ok=0, slow=0)
@@ -739,8 +753,10 @@ class Reports(Listener):
             # Calls that ended before the window began must not count.
             share = window.size / report.window_ms
         ok = int(report.ok * share)
-        # Count hung calls only once the cluster's schema supports them. A leader of
-        # version 0.5.0 would judge them without comparing the instance with its peers.
+        # Count hung calls as failures only once the cluster's schema supports them.
+        # Until then, the leader may run version 0.5.0. That version would eject an
+        # instance for its hung calls without first comparing it with the service's
+        # other instances.
         hung = report.hung * self._catalog.rules.given_up_calls
         failed = report.error + report.timeout + hung - report.excused
         errors = int(max(0, failed) * share) + report.overdue

@@ -22,7 +22,9 @@ from registry.state.catalog.commands import Key
 from registry.state.catalog.records import key_of
 
 MAX_EXPLAINED = 1_000
-# A failed pick looks for reasons among this many instances of each failover service.
+# When a pick finds no instance, its error says why each failover service could not take
+# the call either. To find the reasons, it examines at most this many instances of each
+# failover service.
 MAX_SAMPLED = 50
 LEADER_STAYS = "calls for the leader stay in this datacenter"
 # Reasons that apply only to picks: the caller has excluded the instance, or this

@@ -83,7 +83,12 @@ class PickLeases:
     def __init__(
         self, node_id: str, incarnation: str, max_leases: int = MAX_LEASES
     ) -> None:
-        """``incarnation`` differs in each process, and contains no dot or colon."""
+        """Start with no leases.
+
+        ``incarnation`` is a text that is new at each start of this replica. It becomes
+        part of each pick's id, so that ids from before a restart match no new lease. It
+        must not contain a dot or a colon, as these separate the parts of the id.
+        """
         self._node_id = node_id
         self._prefix = f"{node_id}.{incarnation}:"
         self._max_leases = max_leases
@@ -165,11 +170,14 @@ class PickLeases:
         return self._in_flight.get(pick) or self._expired.get(pick)
 
     def service_of(self, pick: str) -> str | None:
-        """Return the service that a pick's id names; "" if the id is not valid.
+        """Return the service name that is contained in a pick's id.
 
-        Returns None if a replica of an older version made the pick, because then only
-        that replica knows the service. A forged id with the wrong service does no harm,
-        because no replica tracks a pick with that id.
+        Returns "" if the id is not valid. Returns None if the pick was made by another
+        replica that runs an older version. Such an id has no service name, so only that
+        replica knows the service.
+
+        A client could forge an id that names the wrong service. That does no harm,
+        because no replica has a lease for such an id.
         """
         issuer = self.issuer(pick)
         if issuer is None:

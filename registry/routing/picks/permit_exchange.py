@@ -1,14 +1,17 @@
 """Lets replicas ask each other for trial permits, and pass permits on.
 
-A permit allows one trial call to a half-open instance. Transfers travel through the log
-as items of ``Outcomes``, a command that changes no state and so needs no new schema. A
-transfer's item has the negative of the breaker's epoch (the log position of its last
-transition). No breaker has a negative epoch, so a version that does not know these
-items ignores them as stale.
+A *permit* allows one trial call to a half-open instance. A *transfer* is a message that
+asks the other replicas for permits, or gives permits to one of them.
 
-A transfer is sent at most once. A lost permit only delays the breaker until the next
-round of trial calls. A permit that arrives twice would break invariant R3: at most
-``half_open_permits`` trial calls are in flight in the whole cluster.
+Transfers travel through the log as items of an ``Outcomes`` command. That command
+changes no state, so this use of it needs no new schema. Its items normally report
+calls, and carry the breaker's epoch (the log position of its last transition). A
+transfer carries the negated epoch instead. No breaker has a negative epoch, so a
+replica of an older version takes the item for an outdated report, and ignores it.
+
+A transfer is sent at most once. If it is lost, the breaker is only delayed until the
+next round of trial calls. But if a permit arrived twice, that would break invariant R3:
+at most ``half_open_permits`` trial calls are in flight in the whole cluster.
 """
 
 import asyncio
@@ -62,7 +65,10 @@ class PermitExchange:
         self._wake = asyncio.Event()
 
     def send(self, transfer: Transfer) -> None:
-        """Put a transfer into the log soon."""
+        """Queue a message that gives or requests permits.
+
+        ``run`` writes the queued messages to the log in the background.
+        """
         self._waiting.append(transfer)
         self._wake.set()
 

@@ -1,13 +1,15 @@
 """Picks an instance for a call, on any replica and from memory. This is a hot path.
 
-The picker tries the call's destinations in order: the service, then its failover
-services (``selection.destinations``). At each destination it takes these steps. The
-modules that implement them are in parentheses:
+The picker first tries the service itself, and then its failover services in order
+(``selection.destinations``). For each of these *destinations*, it takes these steps:
 
-trial     a half-open instance that may get a trial call comes first  (trial_calls)
-group     draw a share of the traffic split; take its instances, or the next share's
-side      choose between the caller's zone and the other zones        (choosing)
-policy    pick an instance; pick again if it is not allowed           (balancing)
+1. If a half-open instance may get a trial call, use that instance (``trial_calls``).
+2. Choose one share of the traffic split, and take the group of instances in that share.
+   If it has none, take those of the next share.
+3. Choose a side: the instances in the caller's zone, or those in the other zones
+   (``choosing``).
+4. Let the load balancing policy pick one of these instances. If that instance is not
+   allowed, pick again (``balancing``).
 """
 
 from collections.abc import Callable, Collection
@@ -108,12 +110,16 @@ class Picker:
         return picked
 
     def plain(self, name: str) -> PickPool | None:
-        """Return the pool for plain round-robin picks; None if a full pick is needed.
+        """Return the service's instances if simple round robin is enough for a pick.
 
-        A full pick is needed while an instance gets trial calls, is in slow start or is
-        skipped. It is also needed while calls go to ejected instances, while the cached
-        pools are stale, and if the service has routes or a balancing policy other than
-        round robin.
+        This is a shortcut for the most common case. It returns None, and the calling
+        code must use ``pick`` instead, in these cases:
+
+        - The service has routes, or a balancing policy other than round robin.
+        - An instance gets trial calls, or is in slow start.
+        - This replica skips an instance after connect errors.
+        - Calls go to ejected instances, because too few others are left.
+        - The cached pools of instances are out of date.
         """
         if name in self._permits:
             return None
@@ -231,11 +237,12 @@ class Picker:
         if usual is None:
             return None
         if service.is_stale:
-            # The cached pools are out of date. Use them only if the chosen instances
-            # belong to the share of the traffic split that was drawn for this call.
-            # During a canary release, instances of the old, proven versions are
-            # acceptable too. In all other cases return None, so that the pick is
-            # repeated with current pools.
+            # The cached pools are out of date, so the share of the traffic split that
+            # was chosen for this call may wrongly seem empty. Use the cached instances
+            # only if they do belong to that share, or if a canary release is in effect
+            # and they run an old, proven version. They must not include ejected
+            # instances either. Otherwise return None, so that the pick is repeated with
+            # current pools.
             is_meant = usual.share == share or (at.split.is_release and not usual.risk)
             if usual.is_panic or not is_meant:
                 return None

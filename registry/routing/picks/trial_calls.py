@@ -1,9 +1,9 @@
-"""The trial calls to half-open instances that this replica may make.
+"""Decides when this replica may make a trial call to a half-open instance.
 
-A breaker's transition to half open begins a *round* of trial calls, and hands out
-(*deals*) permits to the replicas. A permit allows one call in flight, and is never
-duplicated. So invariant R3 holds: at most ``half_open_permits`` trial calls are in
-flight in the whole cluster. A permit has these states:
+When a breaker becomes half open, a *round* of trial calls begins, and the leader hands
+out (*deals*) permits to the replicas. A permit allows one trial call at a time, and is
+never duplicated. So invariant R3 holds: at most ``half_open_permits`` trial calls are
+in flight in the whole cluster. A permit has these states:
 
     dealt --> idle --a pick--> in flight --failed, or no report--> gone
               ^ | ^               |
@@ -11,23 +11,24 @@ flight in the whole cluster. A permit has these states:
               | v
         another replica (`permit_exchange.py`)
 
-1. **An idle permit is used for the next pick that could go to the instance,** but only
-   in the first half of the round. The round lasts ``half_open_timeout_ms`` from when
-   this replica applied the transition, and the call must end within that time. After
-   that, the leader begins a new round with new permits.
-2. **A call that passed frees its permit,** so a single permit can close the breaker. As
-   the instance is known to respond, the next call may begin as late as the third
-   quarter of the round. The time limit of that call (its pick's lease) ends with the
-   round.
-3. **A replica with callers and no idle permit asks the other replicas.** A replica that
-   has had no caller for a quarter of the round hands over its permits.
+For each replica, the round starts when it applies the breaker's transition, and lasts
+``half_open_timeout_ms``. Trial calls must end within that time. After it, the leader
+begins a new round with new permits. Within a round, these rules apply:
 
-A replica that was stopped, was partitioned or has just started may apply a transition
-late. That replica's calls could then overlap with the next round. It may also have used
-its permits already, before a restart. So a replica takes part in the round only if it
-has kept up with the log for ``LATE_S`` without a break. It can then still lag by up to
-``LATE_S``. The leader therefore waits an extra ``LATE_S`` before it begins the next
-round.
+1. **An idle permit is used for the next pick that could go to the instance,** but only
+   in the first half of the round.
+2. **If a trial call succeeds, its permit can be used again.** So a single permit is
+   enough to close the breaker. The instance is now known to respond, so the next call
+   may also begin in the third quarter of the round. The time limit of that call (its
+   pick's lease) still ends with the round.
+3. **A replica that has callers but no idle permit asks the other replicas for one.** A
+   replica hands over its permits if it has had no caller for a quarter of the round.
+
+A replica may apply the transition late if it was stopped, was partitioned or has just
+started. Its trial calls could then overlap with the next round. After a restart, it may
+even have used the same permits already. So a replica takes part in a round only if it
+has kept up with the log for ``LATE_S`` without a break. Even then it can lag by up to
+``LATE_S``, so the leader waits that much longer before it begins the next round.
 """
 
 import math
@@ -201,7 +202,12 @@ class TrialPermits(Listener):
                 )
 
     def changed(self, keys: list[Key]) -> None:
-        """Accept the permits that a breaker hands out, and drop outdated permits."""
+        """Update this replica's trial permits after instances have changed.
+
+        If an instance's breaker has just become half open, take the permits that the
+        leader has assigned to this replica. If the breaker is no longer half open, or
+        has begun a new round, drop the old permits.
+        """
         if not self._deals and not self._catalog.breakers:
             return  # The usual case. This runs for each registration.
         for key in keys:

@@ -52,9 +52,10 @@ RELEASE_MINUTES, USUAL_MINUTES = 60, 10
 # A stratum (calls made at about the same time) ends once it has this many calls and at
 # least two versions, or after a minute.
 STRATUM_CALLS = 100
-# A version counts as warming up while its new instances get more than COLD_SHARE of its
-# calls. That state lasts for another COLD_FOR_MS, because a small batch of reports may
-# happen to contain no call to the new instances.
+# A version counts as warming up while more than COLD_SHARE of its calls go to newly
+# started instances. After the last batch of reports that shows this, the version still
+# counts as warming up for COLD_FOR_MS. The reason is that a small batch may by chance
+# contain no call to the new instances.
 COLD_SHARE, COLD_FOR_MS = 0.04, 5_000
 # A version also counts as warming up until it has had this many calls per instance,
 # because only calls fill its caches.
@@ -85,10 +86,11 @@ MAX_EXTRA_BYTES = 50_000_000
 # remembers which version of each service was called last, in order to notice when a
 # second version gets calls.
 MAX_SINGLE = 50_000
-# Computing a comparison's verdicts takes about 1 ms for each COMPARISON_BYTES of its
-# memory. A listing of the service states needs the verdicts of all services. If
-# computing all of them would take more than JUDGED_AFRESH ms, the listing uses cached
-# verdicts. The cache then lasts KEPT_FOR_S seconds for each ms above JUDGED_AFRESH.
+# These two constants decide how long verdicts are cached for the list of service
+# states, which needs the verdicts of all services. The time to compute them is
+# estimated as 1 ms for each COMPARISON_BYTES of the comparisons' memory. Up to
+# JUDGED_AFRESH ms, they are computed each time. Each further ms makes the cache last
+# KEPT_FOR_S seconds longer. For example, verdicts that take 300 ms are cached for 2 s.
 KEPT_FOR_S, JUDGED_AFRESH = 0.01, 100
 
 NOT_CALLED = "it has had no call in the last minute"
@@ -209,10 +211,10 @@ class Comparison:
         is_new: bool,
         before: Totals | None = None,
     ) -> Judgement:
-        """Judge a version as ``judging.judge`` does.
+        """Judge a version with ``judging.judge``, and check that it is still called.
 
-        In addition, a version is good only while it still gets calls, and so does at
-        least one other version.
+        The verdict "good" stands only if both this version and at least one other
+        version have had calls within CALLED_WITHIN_MS.
         """
         periods = [
             replace(one, strata=with_stratum(one.strata, self._open))
@@ -241,7 +243,13 @@ class Comparison:
 
 
 def _first_tries(item: ServiceCounts) -> Iterator[tuple[VersionTries, Totals]]:
-    """Yield each version's first tries, paired with totals that include latencies."""
+    """Yield two sets of counts for each version in a batch of reported calls.
+
+    The first set counts the version's first tries, that is, its calls without the
+    retries. The second has the same totals, plus the latencies of all the version's
+    calls. If the batch has no counts of first tries for a version, all of its calls
+    count as first tries.
+    """
     counts = {one.version: one for one in item.versions if one.calls}
     each = {one.version: one for one in item.first_tries}
     for version in counts | each:
@@ -342,10 +350,12 @@ class Comparisons(Listener):
             self._judged.pop(name, None)
 
     def _stands_in(self, name: str, release: Release | None) -> bool:
-        """True if only the canary has instances that are healthy and not ejected.
+        """True if the canary stands in for the other versions, which cannot be called.
 
-        The calls cannot be compared then, as an outage that affects all versions would
-        fail only the canary's calls.
+        That is the case during a release if breakers have ejected instances, and every
+        instance of the other versions is ejected or not healthy. Calls from such a time
+        cannot be compared. If an outage affected all versions, only the canary would
+        have failed calls, because only the canary gets calls.
         """
         service = self._catalog.instances.service(name)
         if not (release and is_running(release) and service and service.ejected):

@@ -1,22 +1,27 @@
 """Decides whether a canary crashes more often than the other versions.
 
 A crash is anything that ``catalog.outages.setbacks`` counts as an instance's failure.
+The other versions are also called the *old* versions.
 
-1. Instances that ran at the same time and failed together count as one *event*, as they
-   may share a host. Instances are then counted in *units* of that size: if five fail in
-   each event, twenty instances count as four units.
-2. If the versions are equally good, the chance that an event hits the canary equals the
-   canary's share of the units. A likelihood ratio measures how badly that assumption
-   explains the observed events.
-3. The old instance with the most crashes is ignored when we ask whether the old
-   versions crash about as often as the canary. When we try to prove the canary worse,
-   that instance is ignored only if it is clearly in a crash loop.
-4. A canary that has crashed, but is not proven worse, is not judged good until its next
-   crash is overdue. This does not apply if the other versions have crashed about as
-   often in this release.
+1. Instances that ran at the same time and crashed together may share a host. So their
+   crashes count as one *event*, and such a group of instances counts as one *unit*. For
+   example, if five instances crash in each event, a version with twenty instances has
+   four units.
+2. If the versions are equally good, the events should be spread evenly over the units.
+   A canary with a quarter of the units should then have about a quarter of the events.
+   The *likelihood ratio* measures how far the observed events are from that. The higher
+   it is, the stronger the evidence that the canary is worse.
+3. One bad old instance must not make all old instances look bad. So when we ask whether
+   the old versions crash about as often as the canary, we ignore the old instance with
+   the most crashes. When we try to prove the canary worse, we ignore that instance only
+   if it is clearly in a crash loop.
+4. If a canary has crashed but is not proven worse, it is not judged good at once. We
+   first wait until another crash would have been expected, and has not come. There is
+   no such wait if the other versions have crashed about as often in this release.
 
-Snapshots store neither the individual crashes nor the calls. But they do store the
-catalog's own record of a crash loop, so no replica judges a looping canary good.
+Snapshots store neither the individual crashes nor the calls, so a replica that has
+restored a snapshot does not know them. But snapshots do store the catalog's own record
+of crash loops. So no replica judges a canary good while it is in a crash loop.
 """
 
 from collections import Counter, defaultdict
@@ -32,8 +37,9 @@ from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import host_port
 from registry.wire.traffic import MAX_CRASH_WAIT_S
 
-# If the likelihood ratio reaches PROOF, the canary is proven worse. If it reaches only
-# SUSPICION, the canary becomes a suspect, and the verdict "good" is delayed.
+# Two thresholds for the likelihood ratio, which measures the evidence that the canary
+# crashes more often than the old versions. At PROOF, the canary is proven worse. At
+# SUSPICION, it is not proven worse, but the verdict "good" is delayed.
 PROOF, SUSPICION = 2_000, 10
 # A canary is tolerated if it crashes at most this many times as often as the other
 # versions.
@@ -48,20 +54,22 @@ PERIODS_MS = (60_000, 240_000, 900_000, 3_600_000)
 # and checks, so when a host fails, the failures of its instances may be detected up to
 # this far apart.
 TOGETHER_MS = 40_000
-# A unit is a group of instances that fail together. The old versions count as at most
-# MAX_ODDS times the canary's number of units, because the old instances may all run on
-# a few hosts.
+# The comparison counts *units*: groups of instances that crash together, for example
+# because they share a host. Many old instances may run on just a few hosts, and so form
+# fewer units than it seems. So the old versions count as at most MAX_ODDS times as many
+# units as the canary.
 MAX_ODDS = 3
-# In the comparison, the old versions get a credit: they are treated as if they had one
-# extra unit that has run for CREDIT_MS without a crash. A unit is a group of instances
-# that fail together.
+# The old versions get a head start in the comparison. We pretend that they had one more
+# unit (a group of instances that crash together), and that this unit ran for CREDIT_MS
+# without a crash.
 #
-# The credit has more weight when the tested time span is short. So it takes fewer
-# crashes to detect a fast crash loop than a slow one. The credit shrinks if the old
-# versions also crash, because a few crashes in a row may then be chance.
+# This credit matters more when the tested time span is short. So a fast crash loop is
+# detected after fewer crashes than a slow one. The credit shrinks if the old versions
+# also crash, because a few canary crashes in a row may then be chance.
 CREDIT_MS = 600_000
-# After a crash, a canary is not judged good for at least MIN_WAIT_MS. If its crashes
-# make it a suspect, it waits for SUSPECT_WAIT_MS.
+# How long the verdict "good" is delayed after a crash of the canary. The delay is at
+# least MIN_WAIT_MS. It is SUSPECT_WAIT_MS if the canary has crashed repeatedly, and the
+# likelihood ratio has reached SUSPICION.
 MIN_WAIT_MS, SUSPECT_WAIT_MS = 30_000, 600_000
 # A service's instances are counted at most once in this time.
 COUNT_EVERY_MS = 5_000
@@ -145,7 +153,11 @@ class VersionCrashes:
         return False, ""
 
     def _versions(self, name: str, failed: list[InstanceFailure]) -> dict[str, str]:
-        """Map addresses to versions, for a service's instances and for ``failed``."""
+        """Map each instance's address (``host:port``) to the version that runs there.
+
+        The result covers the service's current instances, and also the instances in
+        ``failed``. If an address is in both, the version from ``failed`` is used.
+        """
         service = self._catalog.instances.service(name)
         each = (one.registration for one in service.shown.values()) if service else ()
         present = {host_port(r.host, r.port): r.version for r in each}
@@ -153,10 +165,12 @@ class VersionCrashes:
 
 
 def _overdue_ms(own: list[_Crash]) -> int:
-    """Return how long after the canary's last crash the next crash is overdue.
+    """Return how long to wait for another crash before the canary can be good.
 
-    That is twice the expected time between crashes. The expected time assumes that each
-    instance runs for as long as the last crashed instance ran.
+    ``own`` lists the canary's crashes. The wait starts at the last of them, and is
+    twice the expected time between two crashes. To estimate that time, we assume that
+    each of the canary's instances crashes after running for as long as the last crashed
+    instance ran. The wait is kept between MIN_WAIT_MS and MAX_CRASH_WAIT_S.
     """
     last, sizes = own[-1]
     together = sum(one.at_ms > last.at_ms - TOGETHER_MS for one, _ in own)
@@ -216,8 +230,12 @@ def _rate(
 def _count_events(failures: list[InstanceFailure], within_ms: float) -> int:
     """Count crash events, merging failures that probably have a common cause.
 
-    Failures are one event if their instances ran at the same time, and failed within
-    ``within_ms``. If ``within_ms`` is infinite, the result is the highest number of
+    Failures count as one event if their instances were running at the same time, and
+    failed within ``within_ms`` of each other.
+
+    If ``within_ms`` is infinite, all failures of instances that ran at the same time
+    are merged. The events that remain followed one another, as the crashes of a single
+    restarting instance would. So the result is then the highest number of these
     failures that one instance could have had.
     """
     count, last_ms = 0, 0

@@ -1,30 +1,39 @@
 """The statistics behind a version's verdict. No I/O.
 
-The verdict is computed again and again while calls arrive, and an ordinary significance
-test would then find a difference by chance sooner or later. So "worse" is based on an
-e-value, which stays valid however often it is checked (Ramdas, Grünwald, Vovk and
-Shafer, "Game-theoretic statistics and safe anytime-valid inference", 2023):
+The verdict is computed again and again while calls arrive. An ordinary significance
+test that is repeated like this would sooner or later find a difference by chance. So
+the verdict "worse" is based on an *e-value*. That is a number that grows with the
+evidence against a version, and that stays valid however often it is checked (Ramdas,
+Grünwald, Vovk and Shafer, "Game-theoretic statistics and safe anytime-valid inference",
+2023). It is computed as follows:
 
-1. Calls of the same few seconds form a *stratum*. Suppose that a version fails at most
-   TOLERATED times as often as the others. Then each failure in a stratum belongs to
-   that version with a probability of at most q, which follows from the numbers of
-   calls. So a fault that hits all versions is blamed on none of them, even while their
-   shares of the calls change.
-2. If the version fails t times as often as tolerated, the likelihood of a stratum is
-   higher by the factor t ** own failures / (1 + q * (t - 1)) ** all failures. The
-   e-value is the product of these factors over the strata, averaged over several values
-   of t. Using the mean of q for all strata can only lower the product (Jensen's
-   inequality), so only a few sums must be stored.
-3. If the version is as good as the others, the probability that an e-value ever reaches
-   PROOF is at most 1 / PROOF (Ville's inequality). A new e-value starts in each period,
-   so that a long good past does not hide a new fault.
+1. Calls are compared with other calls from the same few seconds. Such a set of calls is
+   a *stratum* (plural: strata). So a fault that hits all versions is blamed on none of
+   them, even while their shares of the calls change.
+2. We start from the assumption that the version is acceptable: it fails at most
+   TOLERATED times as often as the others. Then the chance that a given failure in a
+   stratum belongs to this version is at most some value q. The value of q follows from
+   the numbers of calls (see ``stratum``).
+3. The alternative is that the version fails t times as often as tolerated. For each
+   stratum, we compute how much more likely that would make the observed failures: ``t
+   ** own_failures / (1 + q * (t - 1)) ** all_failures``. We multiply these factors over
+   all strata. The e-value is the average of that product over several values of t
+   (FACTORS).
+4. The code uses the mean of q for all strata, so that it needs to store only a few
+   sums. This is safe, because it can only lower the product (Jensen's inequality).
+5. If the version is as good as the others, the probability that an e-value ever reaches
+   PROOF is at most 1 / PROOF (Ville's inequality). A new e-value starts in each period
+   of up to a minute, so that a long good past does not hide a new fault.
 
-"Good" needs its own proof: a confidence interval must rule out a large difference. Slow
-calls are judged like failures. Latencies are weighted samples, so Kish's effective
-sample size is used in place of their number.
+The verdict "good" needs its own proof: a confidence interval must rule out that the
+version is much worse than the others.
 
-All of this assumes that calls are independent. That does not hold for calls that share
-a routing key or an instance. So ``outliers`` finds the few groups of calls that fail
+Slow calls are judged like failures. But the reported latencies are samples, and each
+has a weight because it stands for several calls. So the tests use Kish's effective
+sample size in place of the number of samples.
+
+All of this assumes that calls are independent of each other. Calls that share a routing
+key or an instance are not. So ``outliers`` finds the few groups of such calls that fail
 more than the rest.
 """
 
@@ -33,8 +42,9 @@ from heapq import nlargest
 from math import hypot, log, log1p, sqrt
 from typing import NamedTuple
 
-# The e-value that proves a version worse, and the lower e-value that keeps it from
-# being judged good.
+# Two thresholds for the e-value, which measures the evidence that a version is worse
+# than the others. At PROOF, the version is proven worse. At SUSPICION, it is not proven
+# worse, but it cannot be judged good either.
 PROOF, SUSPICION = 10_000.0, 50.0
 TOLERATED = 1.2
 FACTORS = (1.5, 2.0, 4.0, 10.0, 50.0, 1_000.0)
@@ -57,8 +67,9 @@ class Evidence(NamedTuple):
     bad: float = 0.0
     other_calls: float = 0.0
     other_bad: float = 0.0
-    # How many of all the bad calls this version would be expected to have, if it failed
-    # exactly TOLERATED times as often as the other versions.
+    # The number of bad calls that this version would have if it were just acceptable,
+    # that is, if it failed exactly TOLERATED times as often as the other versions. It
+    # is this version's part of ``bad + other_bad`` under that assumption.
     expected: float = 0.0
 
     def plus(self, other: Evidence) -> Evidence:
@@ -78,10 +89,11 @@ class Evidence(NamedTuple):
     def scaled(
         self, own: tuple[float, float] = (1, 1), others: tuple[float, float] = (1, 1)
     ) -> Evidence:
-        """Return the evidence with only a fraction of each side's calls.
+        """Return a copy of this evidence with some of the calls left out.
 
-        ``own`` and ``others`` each give the fraction of all calls to keep, and the
-        fraction of the bad calls; see ``kept_parts``.
+        ``own`` applies to this version's calls, and ``others`` to those of the other
+        versions. Each is a pair as ``kept_parts`` returns it: the fraction of all calls
+        to keep, and the fraction of the bad calls to keep.
         """
         if not (own[0] and others[0]):
             return NO_EVIDENCE
@@ -96,7 +108,12 @@ NO_EVIDENCE = Evidence()
 
 
 def stratum(calls: float, bad: float, other_calls: float, other_bad: float) -> Evidence:
-    """Return the evidence of calls that were made at the same time."""
+    """Build the ``Evidence`` for calls that were made at about the same time.
+
+    ``calls`` and ``bad`` count the calls of the version that is judged. ``other_calls``
+    and ``other_bad`` count those of all other versions. If either side has no calls,
+    there is nothing to compare, and the result is NO_EVIDENCE.
+    """
     if not calls or not other_calls:
         return NO_EVIDENCE
     chance = TOLERATED * calls / (TOLERATED * calls + other_calls)
@@ -109,7 +126,12 @@ def together(each: Iterable[Evidence]) -> Evidence:
 
 
 def reaches(found: Evidence, e_value: float, margin: float) -> bool:
-    """True if the version is worse by ``margin``, with at least this e-value."""
+    """True if the evidence is strong enough to show that the version is worse.
+
+    Three things must hold. The version and the other versions each have at least
+    MIN_CALLS_WORSE calls. The version's share of bad calls exceeds theirs by at least
+    ``margin``. And the e-value (see the module's docstring) reaches ``e_value``.
+    """
     return (
         min(found.calls, found.other_calls) >= MIN_CALLS_WORSE
         and found.share - found.other_share >= margin
@@ -120,19 +142,28 @@ def reaches(found: Evidence, e_value: float, margin: float) -> bool:
 def _has_e_value(found: Evidence, e_value: float) -> bool:
     bad = found.bad + found.other_bad
     chance = found.expected / (bad or 1)
-    # The e-value is an average over FACTORS. Use only its largest term, which gives a
-    # lower bound and cannot overflow.
+    # The e-value is the average of one term for each value in FACTORS. To avoid an
+    # overflow, work with logarithms, and use only the largest term. That term divided
+    # by the number of terms is a lower bound for the average.
     best = max(found.bad * log(t) - bad * log1p(chance * (t - 1)) for t in FACTORS)
     return best >= log(e_value * len(FACTORS))
 
 
 def largest_share(found: Evidence) -> float:
-    """The upper end of Wilson's interval for the version's share of bad calls."""
+    """Return how high the version's true share of bad calls could plausibly be.
+
+    This is the upper end of Wilson's confidence interval for that share.
+    """
     return _wilson(found.share, found.calls, Z)
 
 
 def largest_difference(found: Evidence) -> float:
-    """The upper end of Newcombe's interval for a difference of two shares (1998)."""
+    """Return how much worse than the others the version could plausibly be.
+
+    The difference is the version's share of bad calls minus that of the other versions.
+    The result is the upper end of a confidence interval for this difference, computed
+    by Newcombe's method (1998).
+    """
     above = largest_share(found) - found.share
     below = found.other_share - _wilson(found.other_share, found.other_calls, -Z)
     return found.share - found.other_share + hypot(above, below)

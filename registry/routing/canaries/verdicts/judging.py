@@ -72,12 +72,16 @@ GOOD_MARGIN, MAX_GOOD_MARGIN = 0.04, 0.10
 # A version can still be judged good if at most this many of its routing keys fail
 # unusually often.
 EXCUSED_KEYS = 2
-# A routing key that has this share of the other versions' keyed calls probably
-# represents many users, so its failures are not excused.
+# A version's failures with one routing key can be left out of its verdict (see
+# EXCUSED_KEYS), but not if that key probably represents many users. We assume that it
+# does if it works well at the other versions, and has at least this share of their
+# calls that have a routing key.
 CROWD_SHARE = 0.25
-# Any process pauses now and then. So slow calls, or a burst of failures, count only if
-# they amount to more lost time than this. For time spans longer than a minute, this
-# allowance grows with the square root of the span, as random variation does.
+# Any process pauses now and then, which causes some slow or failed calls. So slow
+# calls, or a burst of failures, count only if a pause of this length cannot explain
+# them. For example, a pause of 3 s explains 5 % of one minute's calls. For time spans
+# longer than a minute, the allowed pause grows with the square root of the span, as
+# random variation does.
 PAUSE_MS = 3_000
 # A version is proven worse only if its share of slow calls exceeds the other versions'
 # share by this margin. The margin is needed because a little more load also slows some
@@ -95,11 +99,13 @@ FAILING_SHARE = 0.5
 # release, the other versions must have failed at least MIN_BROKEN_CALLS calls, and at
 # least BROKEN_SHARE of their calls.
 MIN_CALLS_FIX, MIN_BROKEN_CALLS, BROKEN_SHARE = 300, 5, 1 / 3
-# The failed calls of an instance that is killed are spread over at most this many
-# calendar minutes.
+# When an instance is killed, its calls fail for a short time. That time may cross the
+# start of a new minute, so the failures fall into at most this many minutes on the
+# clock.
 CRASH_MINUTES = 2
-# Finding outliers is slow. So time spans longer than STRIDE periods are tested only at
-# multiples of STRIDE periods. The longest time span is always tested.
+# ``_proof`` tests the last period, the last two periods, and so on. Each test must find
+# the outliers, which is slow. So beyond STRIDE periods, it tests only every STRIDE-th
+# length: 16 periods, 24 periods, and so on. The longest time span is always tested.
 STRIDE = 8
 
 ALONE_REASON = "no other version gets calls, so there is nothing to compare with"
@@ -223,11 +229,12 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
         pauses = _in_pauses(rests[0], span_ms)
         if measure.percentile and is_proof and pauses < 1:
             continue
-        # If a short burst could explain the bad calls, test again without the worst
-        # time slots. A proof that the version is worse may skip this second test only
-        # if the version has at least twice as many bad calls as ordinary pauses
-        # explain. The factor two is needed because a breaker ejects the instance after
-        # a burst, so the counts lack the good calls that would have followed.
+        # If one short burst could explain the bad calls, also test without the
+        # version's worst time slots. When we look for a mere suspicion, that is the
+        # case if ordinary pauses explain the bad calls (``pauses < 1``). When we look
+        # for a proof, the limit is twice as high. The reason is that a burst can look
+        # worse than it was: a breaker ejects the instance after the burst, so the good
+        # calls that would have followed are missing.
         if pauses < 1 + is_proof:
             rests.append(_trimmed(found, slots, BURST_SLOTS * is_proof))
         if all(reaches(rest, e_value, margin) for rest in rests):
@@ -238,19 +245,23 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
 
 
 def _trimmed(found: Evidence, groups: Groups, fewest: int) -> Evidence:
-    """Return the evidence, leaving out the outlier groups and the worst groups.
+    """Return the evidence without the version's worst groups of calls.
 
-    ``fewest`` is the number of worst groups to leave out.
+    ``groups`` divides the version's calls by routing key or by time slot. The groups
+    that clearly do worse than the rest (``outliers``) are left out. So are the
+    ``fewest`` worst groups, even if they are not outliers.
     """
     left_out = {*outliers(groups, GROUPS), *worst(groups, fewest)}
     return found.scaled(kept_parts(groups, list(left_out)))
 
 
 def _in_pauses(found: Evidence, span_ms: int) -> float:
-    """Measure the version's excess of bad calls against what pauses can explain.
+    """Return how many ordinary pauses it would take to explain the extra bad calls.
 
-    A result of 1 means that the ordinary pauses of a process (PAUSE_MS) are just enough
-    to explain the excess.
+    The extra bad calls are those beyond the other versions' share. They are converted
+    to the time for which the version would have had to stall, and that time is divided
+    by the allowed pause (see PAUSE_MS). So a result of 1 or less means that the
+    ordinary pauses of a process can explain these calls.
     """
     lost_ms = (found.share - found.other_share) * span_ms
     return lost_ms / PAUSE_MS / sqrt(max(1, span_ms / 60_000))
@@ -329,10 +340,13 @@ def _doubt(series: Series, step_ms: int | None) -> str:
     found, own = _sum(step), _excused(series, step_ms)
     if not _is_close(found.scaled(own), measure):
         return f"{_figures(series, found)}, so it may still be worse"
-    # The loop below leaves out the other versions' worst instances. But those instances
-    # may look bad only because of an outage of all versions, during which breakers
-    # ejected the remaining instances. So also leave out this version's calls from the
-    # time slots in which the other versions did unusually badly.
+    # The loop below compares the version with the other versions again, but without
+    # their worst instances. That could be unfair after an outage of all versions. If
+    # breakers ejected some of the other versions' instances during the outage, the
+    # failures are concentrated on the rest, and the loop leaves these out. This
+    # version's failures from the same outage would still count. So first leave out this
+    # version's calls from the time slots in which the other versions did unusually
+    # badly.
     slots, other_slots = _groups(step, lambda period: period.by_time)
     calm = found.scaled(own).scaled(kept_parts(slots, outliers(other_slots, GROUPS)))
     _, instances = _groups(step, lambda period: period.by_instance)
@@ -348,9 +362,10 @@ def _doubt(series: Series, step_ms: int | None) -> str:
         if calm.calls and (left_out := outliers(groups, most)):
             rest = rest.scaled(others=kept_parts(groups, left_out))
             names.append(name)
-            # Each version gets different routing keys, and by chance some of these fail
-            # more often than others. So if the calls have routing keys, a small
-            # difference cannot prove the version worse.
+            # If the calls have routing keys, each version gets different keys, and some
+            # keys fail more often than others. One version may then fail a little more
+            # often just by chance. So test for a small difference only if the calls
+            # have no routing keys.
             is_worse = not keys and reaches(rest, PROOF, measure.margin)
             if is_worse or not _is_close(rest, measure):
                 which = " and ".join(names)
@@ -362,16 +377,20 @@ def _doubt(series: Series, step_ms: int | None) -> str:
 def _doubt_of_speed(step: Series, now_ms: int) -> str:
     """Return why the version may still be slower than the others, or "".
 
-    Unlike ``_doubt``, this gives a reason only if the version really has more slow
-    calls, because reports may include too few latencies to rule out a difference.
+    ``_doubt`` objects whenever a large difference cannot be ruled out. That would be
+    too strict for speed, because the reports may include too few latencies to rule one
+    out. So this function objects only if the version's measured share of slow calls is
+    also higher than that of the others.
     """
     if _sum(_warm(step)).calls >= MIN_CALLS_GOOD:
         step = _warm(step)
     elif hint := _proof(step, now_ms, SUSPICION):
         return f"{hint}, but it may still be warming up"
     found, margin = _sum(step).scaled(_excused(step, None)), step.measure.margin
-    # The allowed difference grows with the other versions' share of slow calls. Cap it,
-    # or no difference could exceed it when many calls are slow.
+    # Allow a larger difference if the other versions have many slow calls themselves:
+    # add half of their share to the margin. But cap this addition. If many calls were
+    # slow, the margin would otherwise become so large that no difference could exceed
+    # it.
     usual = min(found.other_share / 2, SLOW.margin)
     if (
         found.share - found.other_share >= margin / 2
@@ -387,12 +406,15 @@ def _is_close(found: Evidence, measure: Measure) -> bool:
 
 
 def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
-    """Return the judged fraction of a step's calls, and that of its bad calls.
+    """Decide whether to leave the version's worst routing keys out of its verdict.
 
-    The calls of one or two routing keys that fail unusually often are left out, because
-    such a key may fail at every version. However, a key that fails everywhere would
-    also have failed before this step. So if the whole service now has many more bad
-    calls than before, the version may have broken that key, and all calls count.
+    Return two fractions: how much of the version's calls in this step still counts, and
+    how much of its bad calls. (1.0, 1.0) means that nothing is left out.
+
+    If one or two routing keys fail unusually often, their calls are left out, because
+    such a key may fail at any version. But a key that fails at any version would also
+    have failed before this step. So if the whole service now has many more bad calls
+    than before, this version may have broken that key, and nothing is left out.
     """
     step = _of_step(series, step_ms)
     before = _sum(_only(series, lambda period: step_ms not in (None, period.step_ms)))
@@ -408,12 +430,15 @@ def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
 
 
 def _exceeds_former(series: Series, step: Series, step_ms: int | None) -> bool:
-    """True if the service has many more bad calls than the other versions ever had.
+    """True if the service now does much worse than the other versions ever did.
 
-    Some routing keys have gone to this version ever since the release's first step.
-    Only this comparison can show that calls with such a routing key used to work. If no
-    earlier calls are known, the comparison is impossible, so the failures of a busy
-    routing key are not excused.
+    This compares the whole service's share of bad calls in this step with the other
+    versions' share in this step, in earlier steps, and before the release.
+
+    The calls from before the release are needed because some routing keys have gone to
+    this version ever since the first step. No other calls can show that such a key used
+    to work. If no earlier calls are known, nothing shows that a key has failed before,
+    so the failures of a busy routing key count against the version.
     """
     found = _sum(step)
     if step_ms is None or not found.calls:
@@ -443,9 +468,11 @@ def _overall(found: Evidence) -> float:
 def _groups(
     series: Series, table_of: Callable[[Period], Table]
 ) -> tuple[Groups, Groups]:
-    """Sum up one table over all periods, by group.
+    """Add up the calls of each group over all periods of a series.
 
-    Return the sums for the series' version, and those for the other versions.
+    ``table_of`` selects one of a period's tables, and so decides how the calls are
+    grouped: by routing key, by instance or by time slot. Return two sets of groups: one
+    for the version that is judged, and one for all other versions together.
     """
     own: Groups = {}
     others: Groups = {}

@@ -54,8 +54,10 @@ class Measure(NamedTuple):
 
 
 FAILED = Measure(1, "failed", 0.005)
-# The next two measures include the failures among their bad calls. Otherwise a version
-# that returns 400 could be judged worse than versions that return 500.
+# GIVEN_UP and REFUSED also count failed calls as bad. Suppose that REFUSED counted only
+# 4xx responses, and that a version returns 400 where the other versions return 500.
+# That version would then look worse than the others, although their calls go wrong just
+# as often.
 GIVEN_UP = Measure(2, "failed or were given up", 0.01)
 REFUSED = Measure(3, "failed or got a 4xx answer", 0.01)
 SLOW = Measure(4, "took longer than {:,.0f} ms", 0.05, 0.9)
@@ -73,8 +75,9 @@ Table = dict[str, dict[int, Row]]
 class Totals(TryCounts):
     """The counts of a version's first tries. ``latencies`` also includes retries."""
 
-    # ``squares`` is as in ``VersionCounts``, and ``without_status`` as in
-    # ``VersionTries``.
+    # ``squares`` is the sum of the squared weights of the latency samples, which
+    # ``_timed`` needs. ``without_status`` counts the first tries that succeeded, but
+    # were reported without a status code.
     squares: float = 0.0
     without_status: int = 0
 
@@ -110,10 +113,11 @@ class Series(NamedTuple):
     version: str
     measure: Measure
     each: list[tuple[Period, Evidence]]
-    # The latency above which a call counted as slow in the last period.
+    # For a measure of speed: a call counted as slow if it took longer than this. The
+    # limit can differ between periods, and this is the limit of the newest period.
     limit_ms: float = 0.0
-    # While the version warms up, its share of bad calls must differ by at least this
-    # margin for the difference to matter.
+    # While the version is warming up, it counts as worse only if its share of bad calls
+    # exceeds the other versions' share by at least this margin.
     cold_margin: float = 0.0
     # The other versions' calls just before the release. None if this measure was not
     # recorded for those calls.
@@ -136,9 +140,11 @@ def others_in(periods: Iterable[Period], version: str) -> Totals:
 def with_stratum(
     strata: dict[tuple[str, Measure], Evidence], calls: dict[str, TryCounts]
 ) -> dict[tuple[str, Measure], Evidence]:
-    """Return a copy of ``Period.strata`` with one more stratum added.
+    """Return a copy of a period's ``strata`` with one more stratum added.
 
-    ``calls`` holds each version's calls from the same few seconds.
+    A *stratum* is a set of calls from the same few seconds, and ``calls`` holds these
+    calls by version. Each version's calls are compared with those of all other
+    versions. The resulting evidence is added to the entry for that version and measure.
     """
     found, every = dict(strata), TryCounts()
     for own in calls.values():
@@ -159,9 +165,12 @@ def with_stratum(
 def results_of(
     version: str, measure: Measure, periods: Sequence[Period], before: Totals
 ) -> Series:
-    """Return a version's evidence by one of the measures in ``OF_RESULTS``.
+    """Collect the evidence on how a version's calls ended, period by period.
 
-    ``before`` has the calls from before the release. It has no count of 4xx responses.
+    ``measure`` says which calls count as bad, and is one of ``OF_RESULTS``.
+
+    ``before`` has the other versions' calls from just before the release. It does not
+    count 4xx responses, so it is not used for the measure REFUSED.
     """
     each = []
     for period in periods:
@@ -219,7 +228,12 @@ def _limit_ms(others: Totals, measure: Measure) -> float:
 
 
 def _timed(counts: Totals) -> float:
-    """Return the effective sample size (Kish) of the weighted latencies."""
+    """Return how many independent measurements the latency samples are worth.
+
+    Each sample has a weight, because it stands for several calls. Samples with unequal
+    weights say less than the same number with equal weights. Kish's formula for the
+    effective sample size accounts for that.
+    """
     return sum(counts.latencies.values()) ** 2 / counts.squares if counts.squares else 0
 
 
@@ -238,9 +252,12 @@ def add_round(period: Period, tries: VersionTries, at_ms: int) -> None:
 
 
 def add_keys(period: Period, tries: VersionTries, own: Totals, others: Totals) -> None:
-    """Add one batch of calls to a period's table by routing key.
+    """Add one batch of a version's calls to ``period.by_key``.
 
-    The latency limits for slow calls are derived from ``others``.
+    That table counts the calls and the bad calls for each group of routing keys.
+    ``own`` has the version's totals for the batch. The calls in it that have no routing
+    key are counted under NO_GROUP. ``others`` has the other versions' calls, whose
+    latencies decide when a call counts as slow.
     """
     limits_ms = [_limit_ms(others, measure) for measure in OF_SPEED]
     rows = {group: _row(one, limits_ms) for group, one in tries.by_key.items()}
