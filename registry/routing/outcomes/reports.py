@@ -754,7 +754,7 @@ class Reports(Listener):
             share = window.size / report.window_ms
         ok = int(report.ok * share)
         # Count hung calls as failures only once the cluster's schema supports them.
-        # Until then, the leader may run version 0.5.0. That version would eject an
+        # Until then, the leader may run version 0.5.0. That version could eject an
         # instance for its hung calls without first comparing it with the service's
         # other instances.
         hung = report.hung * self._catalog.rules.given_up_calls

@@ -15,9 +15,9 @@ Grünwald, Vovk and Shafer, "Game-theoretic statistics and safe anytime-valid in
    stratum belongs to this version is at most some value q. The value of q follows from
    the numbers of calls (see ``stratum``).
 3. The alternative is that the version fails t times as often as tolerated. For each
-   stratum, we compute how much more likely that would make the observed failures: ``t
-   ** own_failures / (1 + q * (t - 1)) ** all_failures``. We multiply these factors over
-   all strata. The e-value is the average of that product over several values of t
+   stratum, we compute how much more likely that would make the observed failures:
+   ``t ** own_failures / (1 + q * (t - 1)) ** all_failures``. We multiply these factors
+   over all strata. The e-value is the average of that product over several values of t
    (FACTORS).
 4. The code uses the mean of q for all strata, so that it needs to store only a few
    sums. This is safe, because it can only lower the product (Jensen's inequality).
