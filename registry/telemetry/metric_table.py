@@ -32,10 +32,10 @@ GROUPS: dict[str, dict[str, Row]] = {
             " copies from other datacenters"),
         "registry_registrations_gone": (GAUGE, "Expired registrations that a heartbeat"
             " would revive"),
-        "registry_registrations_barred": (GAUGE, "Registrations that lookups of a name"
-            " omit, because another token's service had that name first"),
-        "registry_names_reserved": (GAUGE, "Names and tags that stay reserved for a"
-            " day after their last registration has ended"),
+        "registry_registrations_barred": (GAUGE, "Blocked registrations: another"
+            " service had their name first, so lookups omit them"),
+        "registry_names_reserved": (GAUGE, "Names and tags that are no longer used, but"
+            " stay reserved for their former service for a day"),
         "registry_remote_instances": (GAUGE, "Instances copied from other"
             " datacenters; metrics of local instances exclude them"),
         "registry_remote_instances_healthy": (GAUGE, "Healthy instances copied from"
@@ -47,24 +47,24 @@ GROUPS: dict[str, dict[str, Row]] = {
     SERVICES: {
         "registry_services_in_state": (GAUGE, "Services by state: down, degraded,"
             " healthy, idle or dismissed", "state"),
-        "registry_services_left_out": (GAUGE, "Services without their own series,"
-            " because a limit or the setting `auth.open_metrics` hides them", "state"),
-        "registry_services_down": (GAUGE, "Services that are down: ended (last"
-            " instance lost), failing (unhealthy, or calls fail) or missed (callers"
+        "registry_services_left_out": (GAUGE, "Services that the per-service metrics"
+            " omit, because of a limit or `auth.open_metrics`", "state"),
+        "registry_services_down": (GAUGE, "Down services, by reason: `ended` (last"
+            " instance lost), `failing` (unhealthy, or calls fail) or `missed` (callers"
             " find no instance)", "reason"),
         "registry_services_failed_over": (GAUGE, "Degraded services that fail over to"
             " the datacenter `to`", "to"),
         "registry_link_services_needed": (GAUGE, "Services that run only in the linked"
             " datacenter, and had local callers in the last hour", "sync"),
-        "registry_services_unserved": (GAUGE, "Services whose calls fail, or that are"
-            " requested but do not exist; excludes services that expect 0 instances"),
-        "registry_instances_failed": (GAUGE, "Lost or unhealthy instances; excludes"
-            " services that are dismissed or expect 0 instances"),
+        "registry_services_unserved": (GAUGE, "Services whose calls fail, plus unknown"
+            " services that callers ask for. Omits those that expect 0 instances"),
+        "registry_instances_failed": (GAUGE, "Lost or unhealthy instances. Omits"
+            " services that you have dismissed, or that expect 0 instances"),
         "registry_service_down": (GAUGE, "1 for each service that is down; at most 200"
             " series", "service_name"),
-        "registry_service_down_together": (GAUGE, "If 5 or more services went down"
-            " within one minute: their number, shown for each of them. Covers only the"
-            " largest such group", "service_name"),
+        "registry_service_down_together": (GAUGE, "Size of the largest group of"
+            " services that went down within one minute, if at least 5. Each member has"
+            " a series", "service_name"),
         "registry_service_was_down": (GAUGE, "1 for three minutes after a service"
             " recovers", "service_name"),
         "registry_service_failed_over": (GAUGE, "1 while a degraded service fails over"
@@ -127,11 +127,10 @@ GROUPS: dict[str, dict[str, Row]] = {
             " missing from the traffic metrics of instances"),
     },
     "Syncs": {
-        "registry_syncs": (GAUGE, "Syncs that are current, applied, stale, gone or"
-            " expired", "state"),
+        "registry_syncs": (GAUGE, "Number of syncs in each state", "state"),
         "registry_sync_age_seconds": (GAUGE, "How outdated a sync's copies may be;"
-            " normally at most 5 s. Absent after `--once`, and for a stopped container"
-            " or file sync with no copies in use", "sync"),
+            " normally at most 5 s. Omits `--once` runs. Also omits stopped syncs of"
+            " containers or files, if their copies are unused", "sync"),
         "registry_sync_copies": (GAUGE, "Copies that a sync maintains; a link to the"
             " datacenter `west` is named `@west`", "sync"),
         "registry_sync_problems": (GAUGE, "Problems that a sync reports, such as an"
@@ -139,14 +138,12 @@ GROUPS: dict[str, dict[str, Row]] = {
     },
     "Shared limits": {
         "registry_limit_used": (GAUGE, "Current use of a shared limit, as a count or in"
-            " bytes; it exceeds the maximum while the reserve is used", "limit"),
+            " bytes. It can exceed the maximum", "limit"),
         "registry_limit_maximum": (GAUGE, "Size of a shared limit, without its reserve",
             "limit"),
-        "registry_limit_filler_ratio": (GAUGE, "A suspected leak: the share of a"
-            " limit's use that belongs to the name or prefix `filler`. Appears if the"
-            " limit is 80% full, and `filler` causes at least a quarter of the growth"
-            " (for a limit of one replica: of the use). The name may be shortened, or"
-            " hidden by `auth.open_metrics`", "limit kind filler"),
+        "registry_limit_filler_ratio": (GAUGE, "Share of a limit's use that comes from"
+            " a suspected leak, once the limit is 80% full. `filler` is the leaking"
+            " name or prefix; it may be shortened or hidden", "limit kind filler"),
     },
     "Keys and sessions": {
         "registry_keys": (GAUGE, "Keys in the store"),
@@ -163,10 +160,10 @@ GROUPS: dict[str, dict[str, Row]] = {
     },
     "Locks and elections": {
         "registry_locks_held": (GAUGE, "Held locks, including elections"),
-        "registry_locks_delayed": (GAUGE, "Locks that wait for their former holder's"
-            " TTL to pass"),
-        "registry_locks_limit": (GAUGE, "Maximum number of held or delayed locks;"
-            " elections still work beyond it"),
+        "registry_locks_delayed": (GAUGE, "Locks that nobody can take until the former"
+            " holder's TTL has passed"),
+        "registry_locks_limit": (GAUGE, "Maximum number of held or delayed locks; it"
+            " never blocks an election"),
         "registry_locks_all_delayed": (GAUGE, "1 during the first 60 s after a restore,"
             " when no lock is granted"),
         "registry_locks_granted_total": (COUNTER, "Locks granted under this leader"),
@@ -181,7 +178,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_fast_answers_total": (COUNTER, "Requests answered on the fast path,"
             " which skips the web framework"),
         "registry_fast_duration_seconds": (HISTOGRAM, "Time to answer requests that"
-            " skip the web framework; cached responses are sampled", "method route"),
+            " skip the web framework. Only some cached responses are"
+            " timed", "method route"),
         "registry_refusals_total": (COUNTER, "Writes answered with an error", "code"),
         "registry_connections_refused_total": (COUNTER, "Connections refused because"
             " too many were open"),
@@ -247,9 +245,8 @@ GROUPS: dict[str, dict[str, Row]] = {
     "Tokens": {
         "registry_tokens": (GAUGE, "Tokens stored in the cluster; excludes the tokens"
             " file"),
-        "registry_tokens_expiring": (GAUGE, "Tokens in use that expire within 14 days,"
-            " or expired in the last 14 days. Short-lived tokens get a third of their"
-            " lifetime instead"),
+        "registry_tokens_expiring": (GAUGE, "Tokens in use that expire soon, or expired"
+            " recently: within a third of their lifetime, but at most 14 days"),
         "registry_token_refusals_total": (COUNTER, "Requests and xDS streams refused"
             " because their token was removed or has expired", "reason"),
     },
@@ -354,9 +351,9 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_snapshot_saved_timestamp_seconds": (GAUGE, "When a backup was last"
             " taken from this replica or a read replica; 0 if none since this replica"
             " started"),
-        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a backup was"
-            " last downloaded but not confirmed as saved, as with curl; 0 if never"
-            " since this replica started"),
+        "registry_snapshot_unconfirmed_timestamp_seconds": (GAUGE, "When a client such"
+            " as curl last downloaded a backup without confirming that it was saved; 0"
+            " if never since this replica started"),
     },
     "Leases and health checks": {
         "registry_leases": (GAUGE, "Leases that the leader tracks"),
@@ -364,9 +361,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             "cause"),
         "registry_evictions_held": (GAUGE, "1 while the leader postpones evictions: so"
             " many instances went silent at once that it suspects the network"),
-        "registry_leases_silent": (GAUGE, "Instances that stay listed only because"
-            " evictions are on hold; excludes drained instances, and services that"
-            " expect 0 instances"),
+        "registry_leases_silent": (GAUGE, "Silent instances that stay listed because"
+            " evictions are on hold. Omits drained instances, and services that expect"
+            " 0 instances"),
         "registry_expiry_postponed_seconds_total": (COUNTER, "Extra time that leases,"
             " sessions and locks got because the registry was overloaded"),
         "registry_eviction_holds_total": (COUNTER, "Times that evictions were put on"
@@ -378,8 +375,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_health_check_duration_seconds": (HISTOGRAM, "Duration of health"
             " checks", "kind"),
         "registry_health_checks_scheduled": (GAUGE, "Checks that this leader runs"),
-        "registry_health_checks_delegated": (GAUGE, "Passing checks that worker"
-            " processes repeat on their own"),
+        "registry_health_checks_delegated": (GAUGE, "Checks that the leader leaves to"
+            " worker processes while they keep passing"),
         "registry_health_checks_under_way": (GAUGE, "Health checks in progress"),
         "registry_health_check_lag_seconds": (GAUGE, "How long the most overdue health"
             " check has waited"),
@@ -390,11 +387,11 @@ GROUPS: dict[str, dict[str, Row]] = {
             " could not start"),
         "registry_health_worker_cpu_seconds_total": (COUNTER, "CPU time of workers"),
         "registry_health_worker_memory_bytes": (GAUGE, "Memory of all workers"),
-        "registry_opinions_total": (COUNTER, "Failed checks that another replica"
-            " repeated. That replica counts `given`. The leader counts `agreed` if the"
-            " check failed again, and otherwise `disagreed`", "result"),
-        "registry_partly_reachable": (GAUGE, "Checks that fail from the leader, but"
-            " pass from at least half of the replicas that repeated them"),
+        "registry_opinions_total": (COUNTER, "Second opinions on failed checks. The"
+            " leader counts `agreed` (failed again) or `disagreed`. The replica that it"
+            " asked counts `given`", "result"),
+        "registry_partly_reachable": (GAUGE, "Checks that fail at the leader, but pass"
+            " in at least half of the second opinions"),
     },
     "Picks and breakers": {
         "registry_route_picks_total": (COUNTER, "Picks by `GET /route`. After 1,000"
