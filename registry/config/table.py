@@ -156,8 +156,8 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.keep_body_from",
         "HEALTH_CHECK_KEEP_BODY_FROM",
         networks(or_none=True),
-        "networks whose error pages are shown when a check fails; the machine that"
-        " registered the check needs no entry",
+        "show the response body of a failed check for instances in these networks,"
+        " even if another machine registered the check",
     ),
     Setting(
         "health_check.tls_verify",
@@ -304,8 +304,8 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.single",
         "SERVICE_REGISTRY_SINGLE",
         parse_flag,
-        "confirms that you want only one replica. Without peers, it is required in"
-        " Kubernetes, or if you set cluster.node_id",
+        "confirms that you want only one replica. A lone replica needs this if it"
+        " runs in Kubernetes or has a cluster.node_id",
     ),
     Setting(
         "cluster.read_replica",
@@ -337,8 +337,8 @@ SETTINGS: tuple[Setting, ...] = (
         "metrics.open_details",
         "SERVICE_REGISTRY_METRICS_OPEN_DETAILS",
         parse_flag,
-        "show healthy services, owners and runbooks in /metrics, even if"
-        " `auth.open_metrics` makes it public",
+        "when /metrics is public (`auth.open_metrics`), also show healthy services,"
+        " owners and runbooks there",
     ),
     Setting(
         "tls.cert_file",
@@ -356,8 +356,8 @@ SETTINGS: tuple[Setting, ...] = (
         "tls.client_ca_file",
         "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE",
         parse_path,
-        "the authority that signs client certificates; makes them mandatory. If"
-        " tokens are on, an HTTP client may send a token instead",
+        "clients must show a certificate signed by this authority. If tokens are on,"
+        " an HTTP client may send a token instead",
     ),
     Setting(
         "hana.odata_url",
