@@ -233,7 +233,7 @@ class RaftJournal(Journal):
     @overload
     def __getitem__(self, item: slice[int | None]) -> list[LogEntry]: ...
     def __getitem__(self, item: int | slice[int | None]) -> LogEntry | list[LogEntry]:
-        """Return an entry, or a slice of at most MAX_SLICE entries."""
+        """Return an entry or a slice; ``[start:]`` has at most MAX_SLICE entries."""
         if isinstance(item, slice) and item.stop is None and item.start is not None:
             return self.log[item.start : item.start + MAX_SLICE]
         return self.log[item]

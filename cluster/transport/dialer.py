@@ -130,10 +130,11 @@ class Dialer:
             self._backoff.reset()
 
     async def _compare_with_settings(self, link: OutgoingLink) -> None:
-        """Set ``has_moved`` if ``link`` does not go to the configured address.
+        """Update ``has_moved``, which says that the configured address is outdated.
 
-        The comparison is by IP address and port. So a peer that has only announced a
-        new host name for the same IP address has not moved.
+        The peer has moved if it has announced another address, and ``link`` does not go
+        to the configured one. That comparison is by IP address and port, so a new host
+        name for the same IP address is not a move.
         """
         configured = self._book.disputed(self._peer)
         if configured is None:

@@ -165,9 +165,9 @@ class Calls:
         self._report_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.bodies = Bodies()
-        # For metrics: how many calls the caller has stopped waiting for. A call that
-        # was judged to be hanging counts under ``HUNG``, and any other under
-        # ``GIVEN_UP``. No call counts under both.
+        # Counters for metrics. A call counts under ``HUNG`` once it is judged to be
+        # hanging, even if the caller is still waiting for it. Any other call that the
+        # caller abandons counts under ``GIVEN_UP``. No call counts under both.
         self.abandoned = {GIVEN_UP: 0, HUNG: 0}
 
     @property
