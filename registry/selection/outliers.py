@@ -43,7 +43,7 @@ FAILING_SHARE = 0.35
 # The threshold for ruling out bad luck. An instance's failure rate counts as really
 # higher if chance alone would produce it less than once in 10,000 times.
 SURPRISE = log(10_000)
-# If most peers fail but one has no failures, that peer may work, or it may just have
+# If some peers fail but one has no failures, that peer may work, or it may just have
 # had no calls. It is taken to work if the chance of such luck is below 1 in 100.
 IDLE_SURPRISE = log(100)
 # Failures are reported sooner than successes, so failures can look consecutive when

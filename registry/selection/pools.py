@@ -134,7 +134,8 @@ class PickPool:
 def warmth(since_s: float, now_s: float, window_s: float, least: float) -> float:
     """Return the slow-start factor for an instance's weight, in (0, 1].
 
-    The factor grows linearly from ``least``, like Envoy's slow start with aggression 1.
+    The factor is the fraction of ``window_s`` that has passed since ``since_s``, but at
+    least ``least``. This is like Envoy's slow start with aggression 1.
     """
     if now_s - since_s >= window_s:
         return 1.0

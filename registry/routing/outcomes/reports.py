@@ -175,7 +175,10 @@ class Report(Struct, frozen=True, gc=False):
 
     @property
     def took_ms(self) -> float:
-        """The time from the start of the first call to the end of the last."""
+        """An estimate of how long before this report its first call began.
+
+        This includes the time for which the caller held back the report.
+        """
         longest_ms = max(self.sample_ms, default=self.latency_ms)
         return self.window_ms + self.deferred_ms + longest_ms
 

@@ -21,7 +21,7 @@ MAX_ONSETS = 20_000
 KEPT_MS = 3_600_000
 # The usual share of bad calls is a moving average with this half-life.
 HALF_LIFE_MS = 300_000
-# The *usual share* is the share of a dependency's calls that have been bad so far. It
+# The *usual share* is the share of a dependency's calls that have been bad lately. It
 # is raised to LEAST_SHARE if it is lower. If it has reached MOST_SHARE, there is no
 # room left for a clear rise, so no new onset is detected.
 LEAST_SHARE, MOST_SHARE = 0.001, 0.7

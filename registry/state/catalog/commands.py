@@ -5,8 +5,10 @@ needs. An older version would silently ignore a new field. Therefore a command t
 a new field must declare a newer schema; see ``SchemaOf`` and ``needing``. The exception
 is a field that the handler ignores until the cluster has agreed on the field's schema.
 
-The wall-clock times in commands (``at_ms``) are for display. They affect only one
-decision: how many instances count as lost; see ``setbacks``.
+The wall-clock times in commands (``at_ms``) are mostly for display. Only a few
+decisions depend on them: which instances count as lost or crashed (``setbacks``,
+``replacements``), which link a failover prefers (``failovers``), and whether a sync's
+hidden copy may be shown again (``SyncRecord.vouches``).
 """
 
 from collections.abc import Callable, Collection, Sequence

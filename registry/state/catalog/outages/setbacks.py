@@ -395,10 +395,10 @@ class Setbacks(Store):
         ``from_ms`` is when the instance started, and ``failed_ms`` is when it failed.
         """
         former = self.crashes.get(name)
-        # Two cases do not count. First, the start time may not be earlier than the
-        # failure. The instance then registered again at the moment when it failed, and
-        # its real start time is unknown. Second, the instance may have started before
-        # the previous crash, so it is not a restart after that crash.
+        # Two cases do not count. If the start time is not earlier than the failure, the
+        # instance registered again at the moment when it failed, and its real start
+        # time is unknown. And if the instance started before the previous crash, it is
+        # not a restart after that crash.
         if from_ms >= failed_ms or (former and from_ms <= former.failed_ms):
             return
         failed_ms = max(failed_ms, from_ms + SIBLINGS_WITHIN_MS)
