@@ -179,7 +179,8 @@ def _as_stored(request: RegistrationRequest, rules: SchemaRules) -> Registration
 
     Schema 9 added several fields to a registration, such as ``is_separate`` and
     ``machine``. If the cluster still uses an older schema, those fields are cleared.
-    Otherwise ``is_separate`` and ``machine`` are filled in.
+    Otherwise ``is_separate`` and ``machine`` are filled in, except for a service that
+    was registered through the native API.
     """
     if not rules.separate_instances:
         pairs = [p for p in request.annotations if p[0] != annotations.FOLLOWS_NODE]
@@ -316,9 +317,9 @@ def _same_status(request: RegistrationRequest, former: Former) -> Status:
     Each request must have an ``initial_status``, even if it only changes the checks or
     the host of an existing instance.
 
-    There is one exception: if the request removes the instance's last probe, the
-    instance becomes healthy. With no probe left, nothing could ever clear an earlier
-    failure.
+    The status does change if the request removes the instance's last probe: the
+    instance then becomes healthy. With no probe left, nothing could ever clear an
+    earlier failure.
     """
     before, slot = former.registration, former.slot
     is_reported = kind_of(slot.cause) in SAID

@@ -188,8 +188,7 @@ def _at_its_address(
     for key in catalog.instances.keys_of(request.name, request.host, request.port):
         is_taken = scope.last_holder(plain_id(service.consul_id)) is not None
         # One address may have thousands of registrations, such as monitoring targets.
-        # So if no registration is known to have had this id, look only at the first
-        # few.
+        # So if no registration is known to have had this id, limit the search.
         limit = None if is_taken else MAX_REGISTRATIONS_PER_INSTANCE
         for found in islice(nodes.registrations_at(catalog, key), limit):
             if annotations.consul_id(found) == service.consul_id and client.owns(found):

@@ -184,7 +184,7 @@ class Writes:
         longer than its interval, and sends the next one to the same replica.
         """
         context = self._context
-        # `is_holding` is true while the registrar has heartbeats waiting in a batch.
+        # `is_holding` is true while a batch has a heartbeat that was given a long wait.
         # That shows that the replica could accept writes a moment ago, so we can skip
         # the more expensive test for a partition.
         if not context.registrar.is_holding():
