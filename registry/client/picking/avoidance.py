@@ -344,10 +344,11 @@ class Avoidance:
             _log.warning("Avoiding %s of %s: %s", key, self._service, reason)
 
     def _readmit(self, key: str) -> bool:
-        """End an instance's ejection; return True if real failures had caused it.
+        """End an instance's ejection; return True if the ejection was proven.
 
-        Return False if the instance was ejected only because of calls that were still
-        waiting (see ``is_proven``), or if it was not ejected at all.
+        Failed calls and slow calls can both prove an ejection; see ``is_proven``.
+        Return False if the instance was ejected only on suspicion, because of calls
+        that were still waiting, or if it was not ejected at all.
         """
         ejection, self.changes_s = self._ejections.pop(key, None), 0.0
         if is_proven := bool(ejection and ejection.is_proven):
