@@ -14,8 +14,8 @@ from registry.support.names.prefix_patterns import matches_tree
 _PLACEHOLDER = re.compile(r"\{(name|namespace)\}")
 # Matches the key patterns that give each namespace keys of its own, such as
 # `apps/{namespace}/*`. The first placeholder must be {namespace}, and it must be clear
-# where the namespace ends. So if the pattern goes on, it must have a separator that no
-# namespace can contain, such as `/`.
+# where the namespace ends. So before any `*` or further placeholder, the pattern must
+# have a separator that no namespace can contain, such as `/`.
 _CONFINED = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([^a-z0-9*{-].*)?", re.DOTALL)
 # These characters have a special meaning in a pattern, so a pattern cannot match them
 # literally.

@@ -88,9 +88,9 @@ class HalfClosingTls(ssl.SSLObject):
     def read(self, len: int = 1024, buffer: Any = None) -> bytes:
         """Like ``SSLObject.read``, but hide the end of the client's input.
 
-        When the input ends, call ``on_close_notify`` if it is set, and raise
+        If ``on_close_notify`` is set, call it when the input ends, and raise
         SSLWantReadError. The event loop takes that error to mean "no data yet", and
-        keeps the connection open.
+        keeps the connection open. Without that callback, the end is reported as usual.
         """
         # The event loop asks for 256 KiB, which malloc would map and unmap for each
         # request. So read at most one TLS record.

@@ -12,8 +12,8 @@ clients that connected at the same time.
 Envoy counts the end of an xDS stream as a failure, and operators have alerts for that.
 So xDS streams are ended only after a member of the cluster has been away. Once all
 members are back and load balancers use them again, we end the streams that were opened
-before that moment. The clients of those streams may have had fewer replicas to choose
-from.
+before that moment, when they are a few minutes old. The clients of those streams may
+have had fewer replicas to choose from.
 """
 
 import asyncio
