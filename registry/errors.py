@@ -105,7 +105,7 @@ class RegistryError(Exception):
     code = "internal_error"
     title = "The registry had an internal error"
     # The client's name, for the audit log. It is set if the client was identified, but
-    # its token was refused anyway, for example because it has expired.
+    # was not admitted, for example because its token has expired or lost a permission.
     client = ""
     retry_safe = False
     retry_after_s: int | None = None

@@ -65,8 +65,8 @@ EXPLAINED_SHARE, PART_SHARE = 0.5, 0.1
 # each bad call in the symptom. The limit is above 1 because calls may be retried.
 MAX_TRIES = 4
 # How many bad calls a service must receive before we search for their cause. At least
-# MIN_BAD calls must be bad. Fewer are enough only if they make up at least MOST_SHARE
-# of all calls.
+# MIN_BAD calls must be bad, and they must make up at least FAILING_SHARE of all calls.
+# As few as MIN_ERRORS are enough if they make up at least MOST_SHARE of all calls.
 MIN_BAD, MOST_SHARE = 10, 0.5
 # If a service's callers send no reports, we cannot see whether calls to the service
 # fail. But we may see that its own calls to other services fail. We then search for the

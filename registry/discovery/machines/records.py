@@ -215,7 +215,7 @@ def addresses_in(records: Iterable[Registration]) -> list[str]:
 def record_request(
     name: str, services: Collection[str], addresses: Iterable[str] = ()
 ) -> RegistrationRequest:
-    """Build the request that registers a machine record, without any checks.
+    """Build the request that registers a machine record, with no health checks.
 
     The calling code can add further fields. If it adds probed checks, it must also set
     ``initial_status`` to starting.
