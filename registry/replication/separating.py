@@ -1,9 +1,9 @@
 """A leader task that separates shared instances after the upgrade to schema 9.
 
-Before schema 9, all Consul and Eureka registrations at one address shared one instance.
-From schema 9 on, each of them is an instance of its own, identified by its id. This
-task converts the registrations that were stored earlier. New registrations are separate
-from the start, so each leader needs to go through the catalog only once.
+Before schema 9, a service's Consul and Eureka registrations at one address shared one
+instance. From schema 9 on, each of them is an instance of its own, identified by its
+id. This task converts the registrations that were stored earlier. New registrations are
+separate from the start, so each leader needs to go through the catalog only once.
 """
 
 import asyncio

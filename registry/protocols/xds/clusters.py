@@ -229,10 +229,10 @@ def _retries_answers(policy: Policy) -> bool:
 
 def _envoy_limits(policy: Policy, caller: ClientContext) -> Document:
     budget: Document = {"budget_percent": {"value": policy.retry.budget_pct}}
-    # Allow ``_FREE_RETRIES`` beyond the retry budget, unless the policy retries on HTTP
-    # statuses or has a timeout. Envoy retries a call that timed out just as it retries
-    # a reset connection, so many retries could multiply the load on an overloaded
-    # service.
+    # Allow ``_FREE_RETRIES`` even if the retry budget is smaller, unless the policy
+    # retries on HTTP statuses or has a timeout. Envoy retries a call that timed out
+    # just as it retries a reset connection, so many retries could multiply the load on
+    # an overloaded service.
     if caller.has_opted_in and not (_retries_answers(policy) or policy.timeout_ms):
         budget["min_retry_concurrency"] = _FREE_RETRIES
     limits = {

@@ -187,11 +187,13 @@ class Planner:
     def is_needless(self) -> bool:
         """True if the split no longer has a purpose, and can be removed.
 
-        During a release, that is so if all instances run the canary. After a release,
-        it is so if the versions that the release has replaced or retired have no
-        instances left, or are the only versions that have any. It is also so if
-        adapting the split would overload new instances (``_would_swamp``). But after a
-        release, a split whose proportions were set by hand is kept.
+        During a release, that is so only if all instances run the canary.
+
+        After a release, it is so if the versions that the release has replaced or
+        retired have no instances left, or are the only versions that have any. It is
+        then also so if adapting the split would overload new instances
+        (``_would_swamp``). In both cases, a split whose proportions were set by hand is
+        kept.
         """
         release, versions = self._release, self._weights.keys()
         assert release is not None

@@ -39,8 +39,8 @@ LEARNED_PER_S = 32
 UNKNOWN_S = 2.5
 # For this long, a successful call counts as evidence that the service or instance
 # works. During that time, the circuit breakers ignore failures on URL paths that have
-# never worked. After a quick success, they also ignore the instance's slow calls, if a
-# routing key chose the instance.
+# never worked. After a quick success, they also count the instance's slow calls as
+# ordinary successes, if a routing key chose the instance.
 WORKS_FOR_S = 60.0
 # If routing keys choose the instance, the circuit breakers ignore an instance's
 # failures for a while after each of its successes (rule 3 above). That time is GAPS

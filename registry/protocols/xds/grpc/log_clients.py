@@ -34,7 +34,7 @@ def key_hash_of_client(address: str) -> int:
 
 
 class Quotas:
-    """Enforces each client's quota of calls to one instance.
+    """Finds the calls to one instance that exceed their client's quota.
 
     It counts the recent calls of each client. A client is identified by a hash bucket
     of its address (``key_hash_of_client``), so several clients may share a count.

@@ -383,7 +383,7 @@ class Stream:
         subscriptions = dict(self._conversation.subscriptions)
         clusters = subscriptions.get(ResourceType.CLUSTER)
         if clusters is None and self._conversation.is_returning:
-            return  # Too early to tell: it may yet subscribe to all clusters.
+            return  # A reconnected client may still subscribe to all clusters.
         if clusters is not None and clusters.is_wildcard:
             # A client that subscribes to all clusters counts as calling all services. A
             # gateway is the exception: it names its services (``_only``), and its
