@@ -24,16 +24,17 @@ class LimitUse(Struct, frozen=True, gc=False):
     `used` can exceed `maximum`, because a full limit still has a reserve for those who
     use little of it.
 
-    Once 80 % of the limit is used, `filler` names its main user: a name, or a prefix
+    Once 80 % of the limit is used, `filler` says what fills it: a name, or a prefix
     that ends with `*`. For sessions, it is their `Name`, or else their node. It is
     never a token's name. `filler_share` estimates how much of `used` belongs to the
     filler.
 
     How the filler is chosen depends on the limit:
 
-    - If the limit applies to the replicated state, the filler is the name that caused
-      most of the latest growth, or else the name that uses the most. `growth_share` is
-      the filler's share of that growth.
+    - If the limit applies to the replicated state, the filler is the name with the
+      largest share of the latest growth, if that share is at least a quarter. Otherwise
+      it is the name that uses the most. `growth_share` is the filler's share of that
+      growth.
     - If the limit applies to one replica, the filler is the name that uses the most,
       and `growth_share` is null.
     """

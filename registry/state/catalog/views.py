@@ -246,9 +246,9 @@ class Catalog(Stores):
     def is_all_ejected(self, name: str) -> bool:
         """True if breakers have ejected all of a service's own healthy instances.
 
-        The service then lists the ejected instances anyway (panic mode), unless it has
-        failed over to another datacenter. Unlike ``is_panic``, this method is True in
-        both cases.
+        At least one of them must have been ejected automatically. The service then
+        lists the ejected instances anyway (panic mode), unless it has failed over to
+        another datacenter. Unlike ``is_panic``, this method is True in both cases.
         """
         service = self.instances.service(name)
         return service is not None and is_panic(service)

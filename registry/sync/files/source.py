@@ -18,8 +18,9 @@ from registry.sync.source_listing import SourceListing, unique_name
 
 LOOK_EACH_S = 0.1
 LOOK_DEADLINE_S = 30.0
-# Scanning an unchanged folder may use at most this share of a core. So a large folder
-# is scanned less often.
+# Scanning an unchanged folder should use at most this share of a core, so a large
+# folder is scanned less often. But the pause between two scans never exceeds
+# MAX_PAUSE_S, so a very large folder can use more.
 IDLE_CPU_SHARE = 0.05
 MAX_PAUSE_S = 2.0
 ADDRESS_EACH_S = 30.0

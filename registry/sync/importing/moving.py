@@ -4,9 +4,13 @@
 the leases of the copies alive.
 
 A copy has the same id as at the source, so this registry recognizes the heartbeats of a
-client that has switched over. A copy has no mark in its metadata, and is written only
-once. Fields that this registry refuses are left out and reported. A copy that has ended
-here is not made again.
+client that has switched over. A copy has no mark in its metadata, and is not updated
+once it is written. Fields that this registry refuses are left out and reported.
+
+A copy that an operator or a new service has ended here is not made again. But the
+import can bring back a copy that has expired here while its instance still sends
+heartbeats to the source. It also makes a lost copy again, once this registry has
+forgotten the copy's id, or lets the copy share its address (see ``_may_return``).
 
 The import renews a copy's lease until the service sends its first heartbeat to this
 registry, or passes a check here. If the earlier registry is unreachable or has

@@ -119,8 +119,8 @@ _ABSENT = (_S.NEW, _S.REFUSED)
 _PRESENT = (_S.COPIED, _S.KNOWN)
 
 # The transitions for imports from "the earlier registry", this product's predecessor.
-# Such an import writes each copy only once. If a copy ends, the import does not make it
-# again.
+# Such an import does not update a copy once it is written. A copy that was ended on
+# purpose (ENDED) is not made again, but a lost copy (REFUSED) may be.
 EARLIER_TRANSITIONS: Transitions = {
     Trigger.WRITTEN: ImportTransition(_ABSENT, _S.COPIED),
     Trigger.FOUND_HERE: ImportTransition(_ABSENT, _S.KNOWN),
