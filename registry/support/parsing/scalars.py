@@ -25,8 +25,8 @@ _SECONDS_OF = {word: each for each, words in _UNITS_S.items() for word in words}
 _NUMBER = r"[0-9]+(?:_[0-9]+)*(?:\.[0-9]+)?"
 # A duration may have several parts in a row, as in Go's 1m30s and Java's PT1M30S.
 _DURATION = re.compile(rf"(?:pt)?((?:{_NUMBER}\s*[a-z]+\s*)*{_NUMBER}\s*[a-z]*)")
-# A duration as .NET's TimeSpan and Python's timedelta write it: 00:01:30, optionally
-# with days.
+# A duration as .NET's TimeSpan and Python's timedelta write it: 00:01:30. Days are
+# accepted only in .NET's form, 1.00:01:30.
 _CLOCK = re.compile(
     r"(?:([0-9]{1,4})\.)?([0-9]{1,4}):([0-5][0-9]):([0-5][0-9](?:\.[0-9]{1,9})?)"
 )
