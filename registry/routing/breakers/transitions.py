@@ -94,9 +94,15 @@ TRANSITIONS = (
         _S.CLOSED,
         "no trial call for 3 rounds; after a first ejection, for 1 round",
     ),
-    BreakerTransition(_S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode forbids this state"),
-    BreakerTransition(_S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode forbids this state"),
-    BreakerTransition(_S.MONITOR, Event.SWITCHED_OFF, _S.CLOSED, "the mode forbids this state"),
+    BreakerTransition(
+        _S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode forbids this state"
+    ),
+    BreakerTransition(
+        _S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode forbids this state"
+    ),
+    BreakerTransition(
+        _S.MONITOR, Event.SWITCHED_OFF, _S.CLOSED, "the mode forbids this state"
+    ),
     BreakerTransition(_S.FORCED_OPEN, Event.OVER, _S.CLOSED, "the time limit is over"),
     BreakerTransition(_S.DISABLED, Event.OVER, _S.CLOSED, "the time limit is over"),
     BreakerTransition(None, Event.FORCED_OPEN, _S.FORCED_OPEN, "`force-open`"),
