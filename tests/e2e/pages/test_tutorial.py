@@ -69,7 +69,8 @@ class Terminal:
 
 
 def shape(text):
-    """Return the lines without what differs from run to run: ids, times and order."""
+    """Return the lines without what differs from run to run: ids, figures and order."""
+    text = re.sub(r"(?<=last minute:).*", "", text)
     text = re.sub(r"[0-9a-f-]{36}|[\d-]{10}T[\d:]+Z|(< )?[\d.]+ s ago|…", "", text)
     return sorted(line.split() for line in text.splitlines())
 
