@@ -65,7 +65,7 @@ def helm() -> Path:
 def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return a repository of today's files, with untracked ones beside them."""
     top = copy_sources(tmp_path_factory.mktemp("clone"))
-    more = ("Makefile", "MANIFEST.in", ".gitignore", "deploy", "k8s")
+    more = ("Makefile", "MANIFEST.in", ".gitignore", ".python-version", "deploy", "k8s")
     run("cp", "-R", *more, top, folder=TOP)
     commit_all(top)
     for name in LEFTOVERS:

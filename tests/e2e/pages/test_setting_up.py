@@ -23,6 +23,13 @@ pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 DEPLOYMENT, SECURITY = "docs/operations/deployment.md", "docs/operations/security.md"
 CHECKLIST = "docs/getting-started/before-production.md"
 READY_S = 60.0
+# The tokens of single sign-on name it. Nobody signs in here, so it need not respond.
+ISSUER = """
+[[issuer]]
+name = "company"
+url = "https://127.0.0.1:1"
+client_id = "registry"
+"""
 
 
 @pytest.fixture
@@ -149,6 +156,8 @@ def test_new_cluster_with_tokens_and_certificates(tmp_path: Path, shell: Shell) 
 def as_operator(shell: Shell) -> Iterator[dict[str, str]]:
     """The operator's settings for one replica with tokens."""
     shell.run(*steps("Set up tokens and certificates", SECURITY))
+    with (shell.folder / "tokens.toml").open("a") as tokens:
+        tokens.write(ISSUER)
     ops = (shell.folder / "ops.token").read_text().strip()
     secured = (
         "SERVICE_REGISTRY_DATA_DIR=data SERVICE_REGISTRY_TOKENS_FILE=tokens.toml"
@@ -222,7 +231,8 @@ def status_of(url: str, trust: ssl.SSLContext) -> int:
         with urllib.request.urlopen(url, timeout=2.0, context=trust) as answer:
             return int(answer.status)
     except urllib.error.HTTPError as error:
-        return error.code
+        with error:
+            return error.code
     except OSError:
         return 0
 
