@@ -26,7 +26,7 @@ ENTRIES = (
     "`POST /upgrade/finalize`",
     "| `upgrade_pending` |",
     "| schema |",
-    "change the members, or finalize an upgrade",
+    "Change the members, or finalize an upgrade",
 )
 
 
