@@ -39,10 +39,12 @@ def test_clients_that_give_up_during_an_election_are_not_registered(
         return PATIENT | {"HANA_ODATA_URL": (tmp_path / f"{node_id}.jsonl").as_uri()}
 
     with process_cluster(tmp_path, settings=settings) as cluster:
-        alone = cluster.others(cluster.leader())[0]
+        leader = cluster.leader()
+        alone, follower = cluster.others(leader)
         assert ask(alone.url, "/register", method="POST", body=_body(80)).status == 200
-        for other in cluster.others(alone):
-            other.kill()
+        # In the other order, the follower could still elect the remaining replica.
+        follower.kill()
+        leader.kill()
         wait_until(
             lambda: sum(m["connected"] for m in alone.state()["members"]) == 1,
             "the loss of the others",
