@@ -227,7 +227,7 @@ KUBERNETES ?= 1.34
 NODES ?= 3
 WITH_KUBERNETES = PATH="$(CURDIR)/$(VENV)/kubernetes-$(KUBERNETES)/bin:$(CURDIR)/$(VENV)/enforcer:$$PATH"
 test-kubernetes kubernetes: $(VENV)/.installed-dev $(VENV)/kubernetes-$(KUBERNETES)/.installed $(VENV)/enforcer/enforcer
-test-kubernetes:
+test-kubernetes: install-hana
 	$(WITH_KUBERNETES) $(PY) -m pytest tests -m kubernetes $(ARGS)
 
 # Such a cluster for a person, until Ctrl-C.
