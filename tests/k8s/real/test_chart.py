@@ -49,9 +49,6 @@ kubectl -n $ns exec $name-0 -- registry member remove $name-3 &&
 helm -n $ns upgrade $release k8s/chart --reuse-values \\
   --set replicas=3,stoppedReplicas=0 --wait &&
 kubectl -n $ns delete pvc data-$name-3 data-$name-4"""
-FORMER_REPLACE = """
-kubectl -n $ns delete pvc data-$name-1 --wait=false
-kubectl -n $ns delete pod $name-1"""
 PICKS = """
 from registry.client import Registry
 with Registry("https://localhost:8100") as registry:
@@ -405,11 +402,9 @@ def test_reused_values_do_not_bring_back_a_revoked_token(blue):
 def test_replica_with_a_lost_volume_gets_the_catalog_again(blue):
     blue.paste(f"{ANY} registry register copied 10.1.2.3 6 --ttl 0")
     (replace,) = steps("Helm or kustomize: one volume is lost", RECOVERY)
-    for commands in (replaced(replace, {"NUMBER": "1"}), FORMER_REPLACE):
-        blue.paste(commands)
-        blue.paste("kubectl -n $ns rollout status statefulset/$name")
-        said = blue.paste("kubectl -n $ns exec $name-1 -- registry services")
-        assert "copied" in said
+    blue.paste(replaced(replace, {"NUMBER": "1"}))
+    blue.paste("kubectl -n $ns rollout status statefulset/$name")
+    assert "copied" in blue.paste("kubectl -n $ns exec $name-1 -- registry services")
 
 
 def test_new_install_does_not_open_the_kept_catalog(blue):

@@ -15,10 +15,12 @@ from bench.launchers.waiting import wait_until
 from tests.k8s.real.client import calling
 from tests.k8s.real.cluster import running
 from tests.k8s.real.release import Release
+from tests.support.pages import replaced, steps
 
 pytestmark = pytest.mark.kubernetes
 
 DEBUG = {"settings": {"SERVICE_REGISTRY_LOG_LEVEL": "debug"}}
+RECOVERY = "docs/operations/recovery.md"
 FIRST = "kubectl -n $ns exec $name-0 --"
 
 
@@ -113,7 +115,8 @@ def test_upgrade_is_refused_only_if_it_would_stop_a_second_replica(red):
     (revision,) = re.findall(r"upgradeAnyway=(\w+)", str(refused.value))
     run_hooks(red, DEBUG | {"upgradeAnyway": revision})
 
-    red.paste("kubectl -n $ns delete pvc/data-$name-0 pod/$name-0")
+    (replace,) = steps("Helm or kustomize: one volume is lost", RECOVERY)
+    red.paste(replaced(replace, {"NUMBER": "0"}))
     red.paste("kubectl -n $ns rollout status statefulset/$name")
 
 
