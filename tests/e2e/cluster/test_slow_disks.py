@@ -169,11 +169,15 @@ def test_a_leader_whose_throttled_disk_hangs_is_replaced(tmp_path):
 @pytest.mark.before_release
 def test_a_leader_of_0_6_0_keeps_slow_and_patient_followers(tmp_path):
     unpack(RELEASES["0.6.0"], tmp_path / "old")
-    with own_cluster(tmp_path, defect="slow-the-disk") as cluster:
+    with own_cluster(tmp_path, defect="slow-the-disk", start=False) as cluster:
         old, *patient = cluster
+        # It must be a founder. Otherwise the cluster agrees on a schema that it lacks.
+        old.command = serve_command(tmp_path / "old")
+        cluster.start()
+        cluster.wait_caught_up()
+        # Any founder may win the first election, so cause a second one.
         for replica in cluster:
             replica.kill()
-        old.command = serve_command(tmp_path / "old")
         for replica in patient:
             replica.settings["SERVICE_REGISTRY_RAFT_MULTIPLIER"] = "10"
         cluster.start()

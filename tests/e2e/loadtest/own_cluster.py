@@ -24,7 +24,7 @@ DEADLINE_S = 240
 
 
 @contextmanager
-def own_cluster(folder, *, defect="", before=()):
+def own_cluster(folder, *, defect="", before=(), start=True):
     """``before`` are words in front of each replica's command."""
     with (
         pytest.MonkeyPatch.context() as patch,
@@ -35,7 +35,8 @@ def own_cluster(folder, *, defect="", before=()):
                 planted = "tests.support.processes.planted"
                 replica.command = (sys.executable, "-m", planted, defect, "serve")
             replica.command = (*before, *replica.command)
-        cluster.start()
+        if start:
+            cluster.start()
         yield cluster
 
 
