@@ -13,7 +13,7 @@ from bench.launchers.waiting import wait_until
 from registry.commands.login import saved
 from tests.clients.sso_site import ADMIN, ALICE, FAULTS, ended, person
 
-pytestmark = pytest.mark.gate
+pytestmark = [pytest.mark.clients, pytest.mark.gate]
 
 SHORT_S = 10
 NEEDS_A_TOKEN = "(token_required)"
