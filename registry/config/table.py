@@ -265,8 +265,8 @@ SETTINGS: tuple[Setting, ...] = (
         "cluster.advertise",
         "SERVICE_REGISTRY_ADVERTISE",
         parse_advertise,
-        "the HTTP address at which others reach this replica; default: its host in"
-        " cluster.peers, with its HTTP port",
+        "the HTTP address at which others reach this replica; default: the bind"
+        " address, with the replica's own host in place of `0.0.0.0` or `[::]`",
     ),
     Setting(
         "cluster.raft_key_file",
