@@ -24,6 +24,10 @@ from cluster.raft.log_writer import LogWriter
 
 # A sync that takes this long ends the process.
 DISK_HANGS_S = 30.0
+# The time between two checks of the disk counts as at most this long. A longer gap
+# means that the process was paused, for example by a hypervisor, so it says nothing
+# about the disk.
+MAX_GAP_S = 5.0
 # A write that begins a new segment of the log takes this many syncs.
 SYNCS_PER_WRITE = 4
 # A leader gives up its leadership if it has a slow disk, or is asked to remove itself
@@ -58,7 +62,9 @@ class Eligibility:
         self._leader_age_s = leader_age_s
         self._hang_up = hang_up
         self._fatal = fatal
-        self._began_s = library.now_s()
+        self._began_s = self._disk_checked_s = library.now_s()
+        # How long the current sync has hung while this process was running.
+        self._seen_hanging_s = 0.0
         self._next_ask_s = 0.0
         self._asked = 0
         # The peers that we ask to take over while this replica gives up its leadership.
@@ -126,8 +132,11 @@ class Eligibility:
 
     def check_disk(self) -> None:
         """Step down while a disk sync hangs; end the process if it hangs too long."""
-        hanging_s = self._writer.hanging_s()
-        if hanging_s > DISK_HANGS_S:
+        hanging_s, now_s = self._writer.hanging_s(), library.now_s()
+        gap_s = min(now_s - self._disk_checked_s, MAX_GAP_S)
+        self._disk_checked_s = now_s
+        self._seen_hanging_s = min(hanging_s, self._seen_hanging_s + gap_s)
+        if self._seen_hanging_s > DISK_HANGS_S:
             self._fatal(f"the disk has not answered for {hanging_s:.0f} s")
         if self._others() and self._core.is_leader and self._is_disk_stuck():
             self._core.step_down()

@@ -58,7 +58,8 @@ async def test_without_the_rule_a_leader_with_a_stuck_disk_blocks_writes() -> No
     assert stage.states() == {"a": [], "b": [], "c": []}
 
 
-async def test_a_disk_that_hangs_for_long_ends_the_replica() -> None:
+async def _with_a_write_under_way() -> Stage:
+    """B's disk has not answered a write yet."""
     stage = await Stage.open("abc")
     stage.elect("a", "b", "c")
     stage.run()
@@ -66,7 +67,38 @@ async def test_a_disk_that_hangs_for_long_ends_the_replica() -> None:
     stage["a"].propose(b"x")
     stage.tick("a")
     stage.deliver("a", "b")
-    stage.clock.advance(DISK_HANGS_S + 1.0)
-    stage["b"]._alive(stage["b"].node.eligibility.check_disk)
+    return stage
+
+
+def _check_after(stage: Stage, *gaps_s: float) -> None:
+    for gap_s in gaps_s:
+        stage.clock.advance(gap_s)
+        if not stage["b"].died:
+            stage["b"]._alive(stage["b"].node.eligibility.check_disk)
+
+
+async def test_a_disk_that_hangs_for_long_ends_the_replica() -> None:
+    stage = await _with_a_write_under_way()
+    _check_after(stage, *[1.0] * 29)
+    assert not stage["b"].died
+    _check_after(stage, 2.0)
 
     assert "the disk has not answered for 31 s" in stage["b"].died
+
+
+async def test_a_pause_during_a_write_does_not_end_the_replica() -> None:
+    stage = await _with_a_write_under_way()
+    _check_after(stage, 3 * DISK_HANGS_S, 1.0, 1.0)
+    assert not stage["b"].died
+
+    stage["b"].log_worker.eager = True
+    stage["b"].sync()
+    _check_after(stage, *[1.0] * 40)
+    assert not stage["b"].died
+
+
+async def test_pauses_do_not_hide_a_disk_that_hangs() -> None:
+    stage = await _with_a_write_under_way()
+    _check_after(stage, *[DISK_HANGS_S] * 10)
+
+    assert "the disk has not answered" in stage["b"].died

@@ -121,10 +121,17 @@ def test_a_leader_whose_disk_is_stuck_steps_down() -> None:
 
 def test_a_disk_that_never_answers_ends_the_replica() -> None:
     replica = Replica()
-    replica.busy_s = DISK_HANGS_S + 1
+
+    def hang_for_a_second() -> None:
+        replica.clock.advance(1.0)
+        replica.busy_s += 1.0
+        replica.eligibility.check_disk()
+
+    while replica.busy_s < DISK_HANGS_S:
+        hang_for_a_second()
 
     with pytest.raises(Died, match="has not answered for 31 s"):
-        replica.eligibility.check_disk()
+        hang_for_a_second()
 
 
 def test_a_cluster_of_one_leads_whatever_happens() -> None:
