@@ -28,12 +28,12 @@ class MemoryFull(AssertionError):
 class Client:
     """One connection for HTTP, and one for DNS. It needs less CPU than a library."""
 
-    def __init__(self, http, dns, login):
-        self._http, self._dns = http, dns
+    def __init__(self, connect, dns, login):
+        self._connect, self._http, self._dns = connect, None, dns
         self._login = "".join(f"{name}: {value}\r\n" for name, value in login.items())
 
     async def ask(self, method, path, body=b"", caller="churn", statuses=()):
-        reader, writer = self._http
+        reader, writer = self._http = self._http or await self._connect()
         data = body if isinstance(body, bytes) else orjson.dumps(body)
         head = (
             f"{method} {path} HTTP/1.1\r\nHost: localhost\r\n{self._login}"
@@ -47,6 +47,9 @@ class Client:
         while b"chunked" in top and (len(parts) == 1 or parts[-1]):
             size = int(await reader.readline(), 16)
             parts.append((await reader.readexactly(size + 2))[:-2])
+        if b"connection: close" in top:  # A busy leader sheds its connections.
+            writer.transport.abort()
+            self._http = None
         status, answer = int(top[9:12]), b"".join(parts)
         if status == 507 and b"fit into a replica's memory" in answer:
             raise MemoryFull(answer)
@@ -69,12 +72,16 @@ async def connected(url, dns_port=None):
     parts = urlsplit(url)
     tls = ssl.create_default_context() if parts.scheme == "https" else None
     async with AsyncExitStack() as stack:
-        http = await asyncio.open_connection(parts.hostname, parts.port, ssl=tls)
-        stack.callback(http[1].transport.abort)
+
+        async def connect():
+            http = await asyncio.open_connection(parts.hostname, parts.port, ssl=tls)
+            stack.callback(http[1].transport.abort)
+            return http
+
         dns = dns_port and await asyncio.open_connection(parts.hostname, dns_port)
         if dns:
             stack.callback(dns[1].transport.abort)
-        yield Client(http, dns, login_of(url))
+        yield Client(connect, dns, login_of(url))
 
 
 def play(story, numbers, url, dns_port=None, clients=50):
