@@ -204,8 +204,9 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
     # The version that wrote schema 1 did not store ``initial_status``. Ignore it in
     # such commands, so that replaying an old log gives the same state (I1).
     keeps_status = command.schema >= SchemaOf.own_checks
+    service = state.instances.services.get(command.name)
     return Registration(
-        *shared_description(command),
+        *shared_description(command, service.name if service else command.name),
         service_id=command.service_id,
         generation=position,
         registered_at_ms=command.at_ms,

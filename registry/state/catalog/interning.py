@@ -4,10 +4,15 @@ A decoder creates a new object for each occurrence of a value. With 100,000
 registrations of a few hundred services, sharing those objects saves two thirds of the
 catalog's memory. Lookups are also faster when equal strings are the same object.
 
-Names and tags nearly always repeat, so all of them are interned. Hosts and metadata may
-differ for each registration, so they go through a bounded cache of recent values. That
-works because the instances of a service tend to register together. A table of all
-values would cost more than it saves if few values repeat.
+Tags, zones and versions nearly always repeat, so all of them are interned. Hosts and
+metadata may differ for each registration, so they go through a bounded cache of recent
+values. That works because the instances of a service tend to register together. A table
+of all values would cost more than it saves if few values repeat.
+
+A new registration takes its name from its service, if the service exists. We do not
+intern that name, as short jobs may invent a new one each time. For 100,000 such names,
+Python's table of interned strings needs 15 MB, and twice that whenever it is rebuilt.
+Only names from a snapshot are interned, because several of its sections repeat them.
 
 A shared value is exactly equal to the original, including its types and the order of
 its keys. Sharing therefore cannot make replicas behave differently (invariant I1).
@@ -121,10 +126,14 @@ _SHARED_FIELDS = tuple(
 )
 
 
-def shared_description(instance: InstanceDescription) -> list[Any]:
-    """Return the field values of an instance's description, interned."""
+def shared_description(instance: InstanceDescription, name: str) -> list[Any]:
+    """Return the field values of an instance's description, interned.
+
+    ``name`` is the string object to use for the first field, the service's name.
+    """
     values = list(description_of(instance))
-    for place, _, shared in _SHARED_FIELDS:
+    values[0] = name
+    for place, _, shared in _SHARED_FIELDS[1:]:
         value = values[place]
         if value or shared is shared_metadata:  # An empty dict takes memory, too.
             values[place] = shared(value)

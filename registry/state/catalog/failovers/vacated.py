@@ -58,7 +58,7 @@ class VacatedAddresses(Store):
         """Add or renew a record."""
         if key not in self.entries:
             self._note_change(key)
-        self._load(key, (position, is_lost))
+        self._put(key, (position, is_lost))
         self.entries.move_to_end(key)
         if len(self.entries) > self._max_count:
             self.drop_oldest()
@@ -108,9 +108,11 @@ class VacatedAddresses(Store):
         self._frozen.pop(key[0], None)
 
     def _load(self, key: Key, record: _Record) -> None:
+        self._put((ServiceName(intern(key[0])), *key[1:]), record)
+
+    def _put(self, key: Key, record: _Record) -> None:
         if key not in self.entries:
-            name, address = ServiceName(intern(key[0])), key[1:]
-            key = key if name is key[0] else (name, *address)
+            name, address = key[0], key[1:]
             self._by_service.add(name, address)
             self.services_at.add(address, name)
         self.entries[key] = record

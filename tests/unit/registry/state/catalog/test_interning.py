@@ -1,9 +1,12 @@
 """Equal values are shared, and the encoded catalog stays the same (I1)."""
 
+import sys
+
 import msgspec
 import pytest
 
 from registry.model import Check, MetadataValue, Registration, Transition
+from registry.state.catalog.commands import SCHEMA
 from registry.state.catalog.interning import (
     MAX_SHARED_BYTES,
     share,
@@ -164,3 +167,26 @@ def test_equal_strings_are_one_object() -> None:
     assert one.name is other.name
     assert one.host is other.host
     assert one.tags[0] is other.tags[0]
+
+
+def test_invented_names_stay_out_of_the_table_of_interned_strings() -> None:
+    log = CatalogDriver()
+    log.machine.agreed(SCHEMA)
+    log.register("first", name="job")
+    before = sys.getunicodeinternedsize()
+
+    for number in range(300):
+        log.register(f"id-{number}", name=f"job-{number}")
+        (log.expire if number % 2 else log.deregister)(f"id-{number}")
+
+    assert len(log.catalog.vacated_addresses.entries) >= 150
+    assert sys.getunicodeinternedsize() - before < 30
+
+
+def test_a_registration_outside_the_fast_path_shares_the_name_of_its_service() -> None:
+    log = CatalogDriver()
+    log.register("a")
+    log.register("b", port=9, exclusive=True)
+    one, other = (i.registration for i in log.instances())
+
+    assert one.name is other.name
