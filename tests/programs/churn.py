@@ -8,6 +8,7 @@ import asyncio
 import os
 import ssl
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from itertools import count, takewhile
 from urllib.parse import urlsplit
 
@@ -28,12 +29,13 @@ class MemoryFull(AssertionError):
 class Client:
     """One connection for HTTP, and one for DNS. It needs less CPU than a library."""
 
-    def __init__(self, connect, dns, login):
-        self._connect, self._http, self._dns = connect, None, dns
+    def __init__(self, connect_http, connect_dns, login):
+        self._connect_http, self._http = connect_http, None
+        self._connect_dns, self._dns = connect_dns, None
         self._login = "".join(f"{name}: {value}\r\n" for name, value in login.items())
 
     async def ask(self, method, path, body=b"", caller="churn", statuses=()):
-        reader, writer = self._http = self._http or await self._connect()
+        reader, writer = self._http = self._http or await self._connect_http()
         data = body if isinstance(body, bytes) else orjson.dumps(body)
         head = (
             f"{method} {path} HTTP/1.1\r\nHost: localhost\r\n{self._login}"
@@ -58,6 +60,8 @@ class Client:
 
     async def records(self, name):
         """Return the number of SRV records of a name."""
+        if not self._dns or self._dns[0].at_eof():  # A replica closes an idle one.
+            self._dns = await self._connect_dns()
         reader, writer = self._dns
         labels = b"".join(bytes([len(x)]) + x.encode() for x in name.split("."))
         query = b"\0\1\0\0\0\1" + bytes(6) + labels + b"\0\0\x21\0\1"
@@ -73,15 +77,15 @@ async def connected(url, dns_port=None):
     tls = ssl.create_default_context() if parts.scheme == "https" else None
     async with AsyncExitStack() as stack:
 
-        async def connect():
-            http = await asyncio.open_connection(parts.hostname, parts.port, ssl=tls)
-            stack.callback(http[1].transport.abort)
-            return http
+        async def connect(port, tls=None):
+            reader, writer = await asyncio.open_connection(
+                parts.hostname, port, ssl=tls
+            )
+            stack.callback(writer.transport.abort)
+            return reader, writer
 
-        dns = dns_port and await asyncio.open_connection(parts.hostname, dns_port)
-        if dns:
-            stack.callback(dns[1].transport.abort)
-        yield Client(connect, dns, login_of(url))
+        http, dns = partial(connect, parts.port, tls), partial(connect, dns_port)
+        yield Client(http, dns, login_of(url))
 
 
 def play(story, numbers, url, dns_port=None, clients=50):
