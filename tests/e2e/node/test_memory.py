@@ -8,6 +8,7 @@ import signal
 import sys
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import pairwise
 
 import pytest
 
@@ -140,9 +141,13 @@ def test_short_lived_services_fit_beside_a_full_store(replicas):
 def test_every_kind_of_name_reaches_a_plateau(replicas):
     """This fills all replicated records of the past, so the leader trims them."""
     with replicas() as (replica,):
-        play(replica, churn.expiring_service, range(MAX_GONE))
         remembered = partial(metric, replica.url, "registry_registrations_gone")
-        wait_until(lambda: remembered() == MAX_GONE, "all expiries", deadline_s=60)
+        # Live registrations take room from the records. So the last ones come in small
+        # batches, or the leader would start to trim before all have expired.
+        ends = range(MAX_GONE * 9 // 10, MAX_GONE + 1, 500)
+        for start, end in pairwise((0, *ends)):
+            play(replica, churn.expiring_service, range(start, end))
+            wait_until(lambda n=end: remembered() == n, "all expiries", deadline_s=60)
         assert_plateau(replica, churn.every_name, 40_000, max_mib=WARNING_MIB)
 
         show(f"remembered: {remembered():.0f}")
