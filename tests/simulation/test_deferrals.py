@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from tests.programs.canaries.replicas import post
+from tests.programs.canaries.scenario import SERVICE
 from tests.programs.waits import NEVER_S, WITHIN_S, Call, simulated, takes
 from tests.support.seeds import policy_seed
 
@@ -114,6 +116,35 @@ async def test_a_dead_service_pages(world, respond):
     await deferring(world)
     world.respond = respond
     assert await world.seconds_until(lambda: world.health() == "down", WITHIN_S) < 110
+
+
+@pytest.mark.parametrize("into_round_s", range(10))
+@simulated
+async def test_a_rate_stays_right_wherever_a_report_falls_in_the_round(
+    world, into_round_s
+):
+    async def report(count, every_s, deferred_ms=0):
+        for _ in range(count):
+            await asyncio.sleep(every_s)
+            calls = {"ok": int(2 * every_s), "deferred_ms": deferred_ms}
+            post(world.replicas.each[0], "web", "/report", called | calls)
+
+    async def steady():
+        await asyncio.sleep(into_round_s)
+        await report(18, 5.5)
+        await report(1, 5.5, 1)  # A 1 says that the next report may be deferred.
+        await report(5, 20, 15_000)
+        await report(40, 5.5)
+
+    await world.start(1)
+    called = {"service": SERVICE, "instance": world.processes[0].service_id}
+    world.spawn(steady())
+    await asyncio.sleep(90)
+    for _ in range(70):
+        await asyncio.sleep(3)
+        shown = await world.replicas.traffic()
+        for one in (shown.traffic, shown.versions[0].traffic):
+            assert one.calls_per_second == pytest.approx(2, rel=0.15)
 
 
 @pytest.mark.parametrize(("count", "off"), [(1, 0.15), (20, 0.07)])

@@ -34,7 +34,7 @@ from registry.routing.traffic.first_tries import (
 )
 from registry.routing.traffic.instance_rows import packed
 from registry.routing.traffic.latencies import buckets_of, in_whole_calls
-from registry.routing.traffic.meter import RESTS_S, mean_ms
+from registry.routing.traffic.meter import RESTS_S, centred_ms, mean_ms
 from registry.routing.traffic.splits import canary_of
 from registry.state.catalog.commands import (
     InstanceCounts,
@@ -232,6 +232,7 @@ class CallCounter:
         own.calls += calls
         row.calls += calls
         if deferred_ms:
+            deferred_ms = centred_ms(deferred_ms, self._clock.now_s() - self._round_s)
             pending.deferred_ms += calls * deferred_ms
             if instances := self._instances.get(key[0]):
                 instances.deferred_ms += calls * deferred_ms

@@ -191,7 +191,9 @@ class TrafficMeter(Listener):
         counts.timeouts += timeouts
         # For now this is the sum of all calls' delays. It is turned into their mean
         # when the counts are written.
-        counts.deferred_ms += calls * deferred_ms
+        if deferred_ms:
+            into_round_s = self._clock.now_s() - self._since_s
+            counts.deferred_ms += calls * centred_ms(deferred_ms, into_round_s)
         if results or overdue or waiting or longest_ms:
             _add_details(counts, overdue, waiting, longest_ms, results or {})
         add_sample(counts.latencies, calls - given_up or calls, latencies_ms)
@@ -482,6 +484,25 @@ def _slow_in(counts: CallCounts) -> float:
     if max(counts.latencies, default=0) < _SLOW_BUCKET:
         return 0.0
     return sum([n for bucket, n in counts.latencies.items() if bucket >= _SLOW_BUCKET])
+
+
+def centred_ms(deferred_ms: int, into_round_s: float) -> int:
+    """Correct a report's deferral for the time at which it arrived in the round.
+
+    Rates spread the calls evenly over the deferral and the whole round. But a report
+    that arrives early in the round has older calls than one that arrives late. To move
+    the middle of that period by a second, the deferral must change by two.
+
+    >>> [centred_ms(15_000, into_round_s) for into_round_s in (0, 5, 10)]
+    [25000, 15000, 5000]
+
+    A short deferral changes less, so that the result stays above 0.
+
+    >>> [centred_ms(1, into_round_s) for into_round_s in (0, 5, 10)]
+    [1, 1, 1]
+    """
+    change_ms, most_ms = int(1000 * (ROUND_S - 2 * into_round_s)), deferred_ms - 1
+    return deferred_ms + max(-most_ms, min(most_ms, change_ms))
 
 
 def mean_ms(total_ms: int, calls: int) -> int:

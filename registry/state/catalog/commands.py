@@ -842,9 +842,9 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     # its address in this field. The others are counted together, with 0.
     source: int = 0
     # Callers may delay their reports of successes, so the counted calls can be older
-    # than the period ``span_ms``. This field says how long before that period the calls
-    # began, on average. It is never 0 while callers are allowed to delay their next
-    # reports.
+    # than the period ``span_ms``. Rates extend that period back by this time, and
+    # spread the calls over it. It is never 0 while callers are allowed to delay their
+    # next reports.
     deferred_ms: int = 0
 
 
