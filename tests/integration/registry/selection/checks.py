@@ -200,6 +200,14 @@ def judge_tries(
     instances = model.by_id(world)
     verdicts = {i: model.is_proven(world, place_of[i], instances[i]) for i in place_of}
     proven = {id for id, verdict in verdicts.items() if verdict}
+    # An ejected instance that only a share of 0 % has is no safer than a canary.
+    safer = {
+        id
+        for id in proven
+        for group in place_of[id].groups
+        if id in _ids(group.active + group.reserve)
+        and (group.pct or instances[id].condition == "healthy")
+    }
     story = tried, refusing, verdicts, key
     assert tried[0] in model.shares(world, call, "library"), ("wrong first try", story)
     assert {*tried} <= place_of.keys(), ("forbidden instance", story)
@@ -216,15 +224,9 @@ def judge_tries(
             if id in refusing:
                 assert before <= refusing, ("repeated a refusal", story)
         elif verdicts[id] is False and not key:
-            # An ejected instance that only a share of 0 % has is no safer.
-            safer = [
-                one
-                for group in place.groups
-                for one in group.active + group.reserve
-                if group.pct or one.condition == "healthy"
-            ]
-            assert _ids(safer) & proven <= before, ("skipped a safer one", story)
-            assert before & proven <= refusing, ("left a reachable one", story)
+            untried = _ids(place.instances) - before
+            assert not untried & safer, ("skipped a safer one", story)
+            assert before & safer <= refusing, ("left a reachable one", story)
 
 
 async def _discover(stage: Stage, kind: str, names, node: dict) -> list[dict]:

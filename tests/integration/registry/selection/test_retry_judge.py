@@ -49,6 +49,8 @@ HEALTHY = releasing(OLD, OLD, CANARY, CANARY)
 OLD_EJECTED = releasing(OLD, OLD, CANARY, CANARY, ejected="01")
 # The old version's own share is in panic, so its ejected instance takes calls.
 OLD_IN_PANIC = releasing(OLD, OLD, CANARY, CANARY, ejected="1")
+# Only the share of 0 % has an instance that is not ejected, and it is in panic.
+BOTH_EJECTED = releasing(OLD, CANARY, CANARY, LATER, ejected="012")
 # The west stands in. The release does not name LATER, so only a share of 0 % has it.
 STAND_INS = World(releasing().services, fails_over=("shop",)).having(
     "shop@west",
@@ -80,6 +82,7 @@ def judge(world, tries, refusing, key=""):
         pytest.param(HEALTHY, "201010", "", id="leaves the canary"),
         pytest.param(HEALTHY, "0123", "0123", id="canary if all others refuse"),
         pytest.param(OLD_EJECTED, "2301", "", id="canary before an ejected 0 %"),
+        pytest.param(BOTH_EJECTED, "103200", "", id="canary after an ejected 0 %"),
         pytest.param(OLD_IN_PANIC, "012", "01", id="canary after a share in panic"),
         pytest.param(STAND_INS, "012", "01", id="canary after a healthy 0 %"),
         pytest.param(WITH_A_SPARE, "012", "", id="failover after our own"),
@@ -97,6 +100,8 @@ def test_careful_retries_are_accepted(world, tries, refusing):
         (OLD_IN_PANIC, "021", "0", "skipped a safer one"),
         (STAND_INS, "021", "0", "skipped a safer one"),
         (HEALTHY, "012", "0", "left a reachable one"),
+        (OLD_IN_PANIC, "012", "0", "left a reachable one"),
+        (STAND_INS, "012", "0", "left a reachable one"),
         (HEALTHY, "001", "", "repeated early"),
         (HEALTHY, "010", "0", "repeated a refusal"),
         (HEALTHY, "0", "", "gave up early"),
@@ -124,3 +129,14 @@ async def test_the_library_prefers_a_healthy_canary_to_an_ejected_instance():
 
         assert {*tried} == {"shop-2", "shop-3"}
         checks.judge_tries(OLD_EJECTED, Call(), tried, set(), "")
+
+
+@pytest.mark.slow
+async def test_the_library_tries_each_instance_if_both_versions_are_ejected():
+    async with staged(policy_seed()) as stage:
+        await stage.become(BOTH_EJECTED)
+
+        tried = checks.failed_tries(stage, Call(), set(), "")
+
+        assert {*tried[:4]} == {"shop-0", "shop-1", "shop-2", "shop-3"}
+        checks.judge_tries(BOTH_EJECTED, Call(), tried, set(), "")
