@@ -110,6 +110,27 @@ def test_runs_that_overlap_in_the_log_are_not_crashes_in_a_row(overlap):
     log.expect(None)
 
 
+def test_a_run_that_expires_again_after_a_revival_is_one_crash():
+    log = JudgedLog(OutageJudge)
+
+    def after(seconds: float) -> int:
+        log.clock.advance(seconds)
+        return log.clock.wall_ms()
+
+    log.register("run-1", HOPPER, port=1, at_ms=after(0))
+    for run in range(1, CRASHES + 1):
+        if run == 2:  # Its heartbeats are held up for longer than its lease.
+            log.renew("run-2", at_ms=after(1))
+            log.expire("run-2", at_ms=after(3), after_s=3.0)
+            log.renew("run-2", at_ms=after(1))
+        log.renew(f"run-{run}", at_ms=after(3))
+        log.register(f"run-{run + 1}", HOPPER, port=run + 1, at_ms=after(1))
+        log.expire(f"run-{run}", at_ms=after(3), after_s=3.0)
+
+        assert (health_of(log.catalog, HOPPER) == "down") == (run == CRASHES)
+        log.expect(None)
+
+
 def test_a_revived_instance_is_older_than_those_that_registered_beside_it():
     """So they count as its replacements if it crashes."""
     log = JudgedLog(OutageJudge)

@@ -139,8 +139,9 @@ class Story:
     # The index of the last loss that is certainly not replaced.
     lost_at: int = 0
     losses: int = 0
-    # When the hopper has lost a run that had sent heartbeats.
-    hops_s: list[float] = field(default_factory=list)
+    # When the hopper has lost a run that had sent heartbeats. A run counts once, even
+    # if it is revived and expires again.
+    hops_s: dict[int, float] = field(default_factory=dict)
     failures: list[int] = field(default_factory=list)
     # How many outages by a failure may have ended, and when some certainly have.
     relapses: int = 0
@@ -158,7 +159,7 @@ class Story:
 
     def forgive(self) -> None:
         self.size_before_losses = self.lost_at = self.relapses = self.losses = 0
-        self.failures, self.relapses_s, self.hops_s = [], [], []
+        self.failures, self.relapses_s, self.hops_s = [], [], {}
 
 
 class OutageJudge(LeaseJudge):
@@ -319,8 +320,10 @@ class OutageJudge(LeaseJudge):
             is_late |= any(
                 o.port < killed.port and o.renewed_s >= began_s for o in former
             )
-            is_certain = killed.last > killed.began and not is_late
-            story.hops_s = [*story.hops_s, self._now_s()] if is_certain else []
+            if killed.last > killed.began and not is_late:
+                story.hops_s.setdefault(killed.port, self._now_s())
+            else:
+                story.hops_s.clear()
             counts["outage:crash at a new address"] += len(story.hops_s) >= CRASHES
         if not others or not self._is_new or self._expected(story) == 0:
             return
@@ -445,7 +448,7 @@ class OutageJudge(LeaseJudge):
         return any(
             len(times_s) >= CRASHES
             and self._now_s() - times_s[-CRASHES] < CRASHES_STAY_S
-            for times_s in (story.relapses_s, story.hops_s)
+            for times_s in (story.relapses_s, [*story.hops_s.values()])
         )
 
     def _allowed(self, story: Story, *, has_outages: bool) -> set[str]:
