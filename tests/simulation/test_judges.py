@@ -58,6 +58,11 @@ class JudgedLog(CatalogDriver):
         self.judge.applied(self.machine, self.position, signed, encoded)
         return outcome
 
+    def after(self, seconds: float) -> int:
+        """Advance the clock, and return its new time in milliseconds."""
+        self.clock.advance(seconds)
+        return self.clock.wall_ms()
+
     def expect(self, violation: str | None) -> None:
         found = self._findings.violation
         assert found is None if violation is None else violation in str(found)
@@ -94,10 +99,7 @@ def test_a_check_may_begin_early_to_join_a_group(early_s, violation):
 def test_runs_that_overlap_in_the_log_are_not_crashes_in_a_row(overlap):
     """A paused replica gives a last heartbeat the time of the next registration."""
     log = JudgedLog(OutageJudge)
-
-    def after(seconds: float) -> int:
-        log.clock.advance(seconds)
-        return log.clock.wall_ms()
+    after = log.after
 
     log.register("run-1", HOPPER, port=1, at_ms=after(0))
     for run in range(1, CRASHES + 1):
@@ -112,10 +114,7 @@ def test_runs_that_overlap_in_the_log_are_not_crashes_in_a_row(overlap):
 
 def test_a_run_that_expires_again_after_a_revival_is_one_crash():
     log = JudgedLog(OutageJudge)
-
-    def after(seconds: float) -> int:
-        log.clock.advance(seconds)
-        return log.clock.wall_ms()
+    after = log.after
 
     log.register("run-1", HOPPER, port=1, at_ms=after(0))
     for run in range(1, CRASHES + 1):

@@ -123,7 +123,7 @@ def _skip_some_deregisters() -> None:
     own = os.getpid()
 
     def forgetful(state: State, position: int, command: Deregister) -> Outcome:
-        # Of ids that count upwards, each replica is sure to keep one in SKIP_EACH.
+        # Each replica skips every SKIP_EACH-th id of a numbered series.
         stem = command.service_id.rstrip("0123456789")
         number = int(command.service_id.removeprefix(stem) or 0)
         if (zlib.crc32(f"{own} {stem}".encode()) + number) % SKIP_EACH == 0:
