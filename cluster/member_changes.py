@@ -161,7 +161,7 @@ class MemberChanges:
                 raise failed from error
             wanted = step(lists.committed)
             if wanted is None:
-                return lists.committed
+                return await self._once_listed(lists.committed, deadline_s)
             if failed is not None and loop.time() >= deadline_s:
                 raise failed  # The caller's deadline has passed.
             denial = await self._ask(wanted)
@@ -171,6 +171,19 @@ class MemberChanges:
             if not isinstance(failed, OutcomeUnknown):
                 failed = ChangeRefused(DENIALS[denial])
             await asyncio.sleep(self._pause_s)
+
+    async def _once_listed(self, committed: Members, deadline_s: float) -> Members:
+        """Return ``committed`` once our status shows that list, or at the deadline.
+
+        The status shows a list only when it is on our own disk. Without this wait, a
+        user who lists the members right after a change could still get the old list.
+        """
+        node, loop = self._node, asyncio.get_running_loop()
+        while node.identity.epoch < committed.epoch:
+            if loop.time() >= deadline_s:
+                break
+            await asyncio.sleep(node.config.timing.tick_s)
+        return committed
 
     async def _ask(self, wanted: Members) -> Denial | None:
         """Propose a member list once; if the leader refuses, return its reason."""

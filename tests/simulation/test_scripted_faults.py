@@ -91,6 +91,10 @@ async def remove(world: World, leader: SimNode, node: SimNode) -> None:
     await leader.call(lambda own: own.remove_member(node.node_id, deadline_s=ends_s))
 
 
+def listed_by(node: SimNode) -> set[str]:
+    return {one.node_id for one in node.status().members}
+
+
 def test_a_cluster_that_shrank_to_one_needs_no_second_opinion():
     check = Check(path="/", interval_seconds=1.0, timeout_seconds=0.5, failures=2)
     traits = Traits("web", "web-1", 80, ttl_s=0.0, beats=False, check=check)
@@ -108,6 +112,22 @@ def test_a_cluster_that_shrank_to_one_needs_no_second_opinion():
 
     workload = partial(LeaseWorkload, draw=lambda *_: traits, count=1)
     play(script, with_duties(make_workload=workload), policy_seed())
+
+
+def test_a_replica_lists_the_new_members_when_it_confirms_a_change():
+    """`registry member list` comes next, and its peers go into the settings."""
+
+    async def script(world, leader, asked, _):
+        ends_s = asked.now_s() + DEADLINE_S
+        asked.stall_disk(0.3)
+        await asked.call(lambda own: own.add_member("d", deadline_s=ends_s))
+        assert "d" in listed_by(asked)
+
+        asked.stall_disk(0.3)
+        await asked.call(lambda own: own.remove_member("d", deadline_s=ends_s))
+        assert "d" not in listed_by(asked)
+
+    play(script, WORKLOADS["lists"](), run_seed())
 
 
 def test_only_a_removed_member_is_excused_from_the_first_import():

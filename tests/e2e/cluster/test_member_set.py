@@ -68,7 +68,7 @@ def test_the_doctor_leads_from_three_to_five_and_back(tmp_path):
         cluster.wait_ready()
         wait_until(lambda: advised(a) == "member set a b c --remove", "both gone")
         assert "lacks the present address" not in registry(a, "doctor", 1)
-        registry(a, advised(a))
+        assert "members: a,b,c\n" in registry(a, advised(a))
         assert voters(a) == "abc"
 
 

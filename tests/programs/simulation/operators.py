@@ -81,7 +81,12 @@ class Operators(Means):
         async def ask(port: ReplicaPort) -> Members:
             replica = cast(Replica, port)
             change = replica.add_member if add else replica.remove_member
-            return await change(name, deadline_s=asked.now_s() + WAIT_S)
+            ends_s = asked.now_s() + WAIT_S
+            members = await change(name, deadline_s=ends_s)
+            is_listed = asked.is_reader or replica.status().epoch >= members.epoch
+            if not is_listed and asked.now_s() < ends_s:
+                self._judge.violated(f"{asked.node_id} confirms, but lists old members")
+            return members
 
         try:
             async with asyncio.timeout(2 * WAIT_S):
