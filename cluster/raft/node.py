@@ -308,6 +308,8 @@ class RaftNode:
 
     def start(self) -> None:
         """Dial the members, and start the timer that drives the node."""
+        # After a crash, a received snapshot may have newer members than our identity.
+        self.durable_identity.follow(self.journal.member_lists.committed)
         self.gateway.follow_members()
         self.addresses.dial()
         self._on_timer()

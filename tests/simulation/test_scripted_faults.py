@@ -8,11 +8,13 @@ from collections.abc import Callable
 from functools import partial
 from itertools import permutations
 from random import Random
+from unittest.mock import patch
 
 import pytest
 import structlog
 
 from cluster.raft import library
+from cluster.raft.compaction import Compaction
 from cluster.raft.questions import ANSWER_WITHIN_S
 from cluster.readers.reader import KEEP_ALIVE_S
 from registry.http.access.entries import TOKEN_PREFIX
@@ -126,6 +128,28 @@ def test_a_replica_lists_the_new_members_when_it_confirms_a_change():
         asked.stall_disk(0.3)
         await asked.call(lambda own: own.remove_member("d", deadline_s=ends_s))
         assert "d" not in listed_by(asked)
+
+    play(script, WORKLOADS["lists"](), run_seed())
+
+
+def test_a_replica_that_dies_while_it_loads_a_snapshot_learns_its_members():
+    async def script(world, leader, _, away):
+        away.kill()
+        ends_s = leader.now_s() + DEADLINE_S
+        await leader.call(lambda own: own.add_member("d", deadline_s=ends_s))
+        added = leader.status()
+        while leader.replica._running().journal.log[0][1] <= added.applied_index:
+            await world.workload.probe(leader)
+        received = []
+        with patch.object(Compaction, "install", lambda _, one: received.append(one)):
+            away.start()
+            await reach(lambda: received)
+            away.kill()
+
+        away.start()
+
+        await reach(lambda: (view := away.status()) and view.caught_up)
+        await reach(lambda: "d" in listed_by(away))
 
     play(script, WORKLOADS["lists"](), run_seed())
 

@@ -107,6 +107,7 @@ def _agree(
         len(known) == len(views)
         and [view.role for view in known].count(Role.LEADER) == 1
         and len({(view.term, view.leader) for view in known}) == 1
+        and len({view.epoch for view in known if not view.is_reader}) == 1
         and all(member.connected for view in known for member in view.members)
         and all(_is_fed(view, known) for view in known if view.is_reader)
         and not (at_rest and len({view.applied_index for view in known}) > 1)
