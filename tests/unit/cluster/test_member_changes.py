@@ -44,7 +44,7 @@ class Node:
         self.core = self
         self.denial: Denial | None = None
         self.denials: list[Denial] = []
-        self.answers = True
+        self.answers = self.stores = True
         self.barriers_left = 1_000
         self.asked: list[Members] = []
 
@@ -58,6 +58,8 @@ class Node:
             answer(None, DENIED + self.denials.pop(0))
             return
         self.journal.member_lists.learn(self.asked[-1])
+        if self.stores:
+            self.identity = self.identity.with_members(self.asked[-1])
         answer(None, FAIL_REASON.SUCCESS)
 
     def forget(self, answer: Callable[..., None]) -> None:
@@ -84,6 +86,15 @@ async def test_a_change_is_proposed_until_it_is_committed() -> None:
 
     assert member_list == THREE.add("d")
     assert len(node.asked) == 3
+
+
+@virtually
+async def test_a_committed_change_is_confirmed_at_the_deadline_if_our_disk_hangs():
+    node, loop = Node(), asyncio.get_running_loop()
+    node.stores, deadline_s = False, loop.time() + 1.0
+
+    assert await changing(node).add("d", deadline_s=deadline_s) == THREE.add("d")
+    assert deadline_s <= loop.time() < deadline_s + 0.1
 
 
 @virtually
