@@ -22,6 +22,7 @@ from registry.model import Check
 from registry.state.catalog.commands import SCHEMA
 from tests.programs.simulation.call_calm import CallCalm
 from tests.programs.simulation.call_stage import CallStage
+from tests.programs.simulation.lease_calm import assumes_slow_disks
 from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
 from tests.programs.simulation.means import SURELY_SYNCED_S
@@ -114,6 +115,24 @@ def test_a_cluster_that_shrank_to_one_needs_no_second_opinion():
 
     workload = partial(LeaseWorkload, draw=lambda *_: traits, count=1)
     play(script, with_duties(make_workload=workload), policy_seed())
+
+
+def test_leases_end_on_time_again_after_a_spell_of_slow_commits():
+    traits = Traits("web", "web-1", 80, ttl_s=2.0, beats=True, check=None)
+
+    async def script(world, *nodes):
+        await world.workload.live(ends_s=0.0)
+        while not all(map(assumes_slow_disks, nodes)):
+            for node in nodes:
+                node.stall_disk(1.1)
+            await asyncio.sleep(2.0)
+
+        await world.workload.calm(list(nodes))
+
+        assert world.workload.services[0].mood is Mood.DOWN
+
+    workload = partial(LeaseWorkload, draw=lambda *_: traits, count=1)
+    play(script, with_duties(make_workload=workload), run_seed())
 
 
 def test_a_replica_lists_the_new_members_when_it_confirms_a_change():

@@ -10,6 +10,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.config import Timing
+from registry.health.leases.clock_feed import USUAL_WITHIN_S
 from registry.model import Status
 from registry.state.catalog.commands import Key
 from registry.state.catalog.instances.merging import canonical
@@ -49,6 +50,7 @@ class Calm:
         await self._settle(services)
         self._demand_truth(services)
         if self._judge.violation is None:
+            await self._outlast_slow_commits()
             await self._let_some_die(services)
             self._demand_truth(services)
 
@@ -74,6 +76,15 @@ class Calm:
             returns_s = service.down_for_s if service.mood is Mood.UP else 0.0
             returns_s += FLAPPING_INTERVALS * traits.check.interval_seconds
         return max(leaves_s, returns_s, DRAIN_LIMIT_S) * 1.2 + 2 * self._slack_s
+
+    async def _outlast_slow_commits(self) -> None:
+        """Wait until the commits that faults have slowed no longer lengthen leases."""
+        caller = self._workload.caller
+        if caller.conditions.throttled_s:  # These disks stay slow.
+            return
+        ends_s = caller.now_s() + USUAL_WITHIN_S
+        while caller.now_s() < ends_s and any(map(assumes_slow_disks, self._nodes)):
+            await asyncio.sleep(SETTLE_POLL_S)
 
     async def _let_some_die(self, services: list[SimService]) -> None:
         now_s = self._workload.caller.now_s
@@ -161,6 +172,11 @@ def _shown(replica: DutyReplica, service: SimService) -> str:
         if canonical(key_of(registration)) == service.traits.key:
             return f"{instance.status.value} ({instance.cause})"
     return "absent"
+
+
+def assumes_slow_disks(node: SimNode) -> bool:
+    """True while the replica lengthens leases by the time of a slow write."""
+    return replica_of(node).duties._lease_clock.write_s > 0
 
 
 def replica_of(node: SimNode) -> DutyReplica:
