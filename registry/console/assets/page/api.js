@@ -42,6 +42,15 @@ export function keepToken(text) {
 }
 export const hasToken = () => Boolean(token);
 
+// The page's timers run on until the reload is done, or for good if the person cancels it. So it stops sending: the
+// replica would report requests without the token as those of a client that is locked out.
+let hasLeft = false;
+export function reloadWithoutToken() {
+  keepToken("");
+  hasLeft = true;
+  location.reload();
+}
+
 // The header Authorization stays free for a proxy with a login of its own. Headers hold bytes, so other letters go as UTF-8.
 const TOKEN = "X-Registry-Token";
 export const withToken = (text) => ({ [TOKEN]: String.fromCharCode(...new TextEncoder().encode(text)) });
@@ -55,14 +64,17 @@ export const onRequest = (hook) => { prepare = hook; };
 
 // Like fetch(). The header tells the registry that no dialog of the browser should ask for a password.
 export async function request(path, { headers = {}, ...options } = {}) {
-  if (!(TOKEN in headers)) await prepare(options.method ?? "GET");
+  if (!(TOKEN in headers)) {
+    await prepare(options.method ?? "GET");
+    if (hasLeft) throw new Refused(403, { code: "logged_out", detail: "you are logged out; reload this page" });
+  }
   const sent = token;
   const own = { "X-Registry-Page": "1", ...(sent && withToken(sent)) };
   const answer = await fetch(here(path), { cache: "no-store", ...options, headers: { ...own, ...headers } });
   if (answer.status === 401 || answer.status === 403) {
     const refused = await refusal(answer.clone());
     // The user may have switched to another token since the request was sent.
-    if (refused.isUnknown && sent === token && !(TOKEN in headers)) whenUnknown(refused);
+    if (refused.isUnknown && sent === token && !hasLeft && !(TOKEN in headers)) whenUnknown(refused);
   }
   return answer;
 }

@@ -1,6 +1,6 @@
 // What the person at this page may do, from GET /access. Without tokens nobody logs in.
 
-import { Refused, ask, hasToken, keepToken, onUnknownToken, withToken } from "./api.js";
+import { Refused, ask, hasToken, keepToken, onUnknownToken, reloadWithoutToken, withToken } from "./api.js";
 import { HIDDEN, useListener } from "./dom.js";
 import { announceLogout, expiresEarly, hasLogin, isLoggedOut, keepLogin, leaveFor, loginByPopup, person, usualIssuer } from "./person.js";
 import { plainName } from "./remotenames.js";
@@ -121,21 +121,18 @@ for (const event of ["storage", "pageshow"]) addEventListener(event, () => isLog
 // Nothing that the token has shown stays in this tab: neither in memory nor in the address.
 function leave() {
   keepLogin(null);
-  keepToken("");
   history.replaceState(null, "", "#/");
-  location.reload();
+  reloadWithoutToken();
 }
 
-let isLeaving = false;
 onUnknownToken((refused) => {
-  if (isLeaving || (wasIn && expiresEarly(refused))) return;
+  if (wasIn && expiresEarly(refused)) return;
   const isTold = hasToken() || (wasIn && refused.code === "unknown_token");
   const trouble = isTold ? refused.message : session.trouble || history.state?.trouble || "";
   keepLogin(null);
   keepToken("");
-  isLeaving = wasIn;
   history.replaceState(wasIn ? { trouble } : null, "");
-  if (wasIn) location.reload(); // what the token has shown must not stay in memory
+  if (wasIn) reloadWithoutToken(); // what the token has shown must not stay in memory
   else become({ state: "out", access: null, trouble });
 });
 

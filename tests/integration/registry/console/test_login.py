@@ -109,6 +109,28 @@ async def test_a_person_logs_in_sees_their_rights_and_logs_out() -> None:
         assert _other(page) == []
 
 
+async def test_a_page_that_has_logged_out_asks_nothing_while_it_reloads() -> None:
+    async def never_load(route) -> None:
+        await route.fulfill(status=204)  # The browser then keeps the old page.
+
+    async with running(gate=gate_of("ops")) as harness, browsing() as page:
+        await _catalog(harness)
+        await page.open(harness.url)
+        await page.write(TOKENS["ops"][0], into="#token")
+        await page.press("Enter")
+        await page.until_has(LIVE)
+        sent = []
+        page.tab.on("request", lambda one: sent.append((one.url, one.headers)))
+        await page.do(page.tab.route(f"{harness.url}/", never_load))
+
+        await page.click("button", "Log out")
+
+        await page.until_has("#freshness li")
+        without = [one for one in sent if "x-registry-token" not in one[1]]
+        assert [url for url, headers in without if "x-registry-page" in headers] == []
+        await page.until_shows("you are logged out", within="#freshness")
+
+
 async def test_a_removed_token_ends_the_view_and_says_why() -> None:
     gate = gate_of("ops", "shop")
     async with running(gate=gate) as harness, browsing() as page:
