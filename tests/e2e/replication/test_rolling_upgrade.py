@@ -273,13 +273,56 @@ def upgrade(
     replace(reverted, COMMAND)
 
 
-class OtherProtocols(Background):
-    """Clients of Consul's and Eureka's APIs, which renew at each replica in turn."""
+class Renewing(Background):
+    """Clients that repeat their requests in the background, at each replica in turn.
 
-    def __init__(self, urls: list[str]) -> None:
-        super().__init__("renewals")
+    They send side by side, like separate programs. One after another, their waits on a
+    busy machine would add up to a whole TTL.
+    """
+
+    def __init__(self, name: str, urls: list[str]) -> None:
+        super().__init__(name)
         self.refused: list[Reply] = []
         self._urls = urls
+        # The requests, with their bodies.
+        self._renewals: dict[str, object] = {}
+        self._answered_s: dict[str, float] = {}
+        self._longest = 0.0, ""
+
+    def __exit__(self, _kind: object, error: BaseException | None, *_: object) -> None:
+        """Tell a lease that has ended too early from one that nobody has renewed."""
+        super().__exit__()
+        if error:
+            gap_s, request = self._longest
+            error.add_note(f"longest wait for an answer: {gap_s:.1f} s, by {request}")
+
+    def run(self) -> None:
+        turn = 0
+        while not self.is_over:
+            turn += 1
+            renewals = enumerate(self._renewals.copy().items(), turn)
+            together(*(partial(self._renew, n, *one) for n, one in renewals))
+            self.pause(0.5)
+
+    def _renew(self, turn: int, request: str, body: object) -> None:
+        since_s = self._answered_s.setdefault(request, time.monotonic())
+        method, path = request.split()
+        for url in islice(cycle(self._urls), turn, turn + len(self._urls)):
+            with suppress(OSError, http.client.HTTPException):
+                reply = ask(url, path, method=method, body=body, timeout_s=ANSWER_S)
+                if not may_be_repeated(reply):
+                    self._answered_s[request] = time.monotonic()
+                if reply.status == 200:
+                    break
+                self.refused.append(reply)
+        self._longest = max(self._longest, (time.monotonic() - since_s, request))
+
+
+class OtherProtocols(Renewing):
+    """Clients of Consul's and Eureka's APIs."""
+
+    def __init__(self, urls: list[str]) -> None:
+        super().__init__("renewals", urls)
         self._ports: list[int] = []
 
     def add_instances(self, url: str) -> None:
@@ -293,12 +336,14 @@ class OtherProtocols(Background):
             f"PUT {service_path}/register",
             service | {"Port": port, "Check": check},
         )
+        self._renewals[f"PUT /v1/agent/check/pass/service:pay-{port}"] = None
         instance = instance_body(
             instanceId=f"shop-{port}",
             port=port,
             leaseInfo={"durationInSecs": TTL_S, "renewalIntervalInSecs": 1},
         )
         send(url, "POST /eureka/apps/SHOP", instance)
+        self._renewals[f"PUT /eureka/apps/SHOP/shop-{port}"] = None
         self._ports.append(port)
         # The first ones stay listed throughout.
         if (former := port - 1) > 1:
@@ -306,17 +351,6 @@ class OtherProtocols(Background):
             send(
                 url, f"PUT /eureka/apps/SHOP/shop-{former}/status?value=OUT_OF_SERVICE"
             )
-
-    def run(self) -> None:
-        urls = cycle(self._urls)
-        while not self.is_over:
-            for port in list(self._ports):
-                self._renew(urls, f"/v1/agent/check/pass/service:pay-{port}")
-                self._renew(urls, f"/eureka/apps/SHOP/shop-{port}")
-            self.pause(0.5)
-
-    def _renew(self, urls: Iterator[str], path: str) -> None:
-        self.refused += send_to_any(islice(urls, len(self._urls)), f"PUT {path}")
 
     def verify(self, url: str) -> None:
         """Assert that both APIs show all instances, and that none has ever lapsed."""
@@ -345,7 +379,7 @@ class OtherProtocols(Background):
             }
 
 
-class Team(Background):
+class Team(Renewing):
     """A team with a narrow token, which uses what 0.3.0 has brought.
 
     In the background it renews its sync, reports a check, and looks its workers up.
@@ -354,15 +388,11 @@ class Team(Background):
     SYNC = "/syncs/team-pods"
 
     def __init__(self, urls: list[str], token: str) -> None:
-        super().__init__("team")
-        self.refused: list[Reply] = []
-        self._urls = urls
+        super().__init__("team", [with_token(url, token) for url in urls])
         self._token = token
         self._report = {"kind": "files", "holder": "vm/1", "ttl_seconds": TTL_S}
         # How many rounds `write` has finished. Each round has its own ids and names.
         self._rounds = 0
-        # What the background thread sends: requests with their bodies.
-        self._renewals: dict[str, object] = {}
         # The parts of a round, which do not depend on each other.
         self._parts = [self._write_services]
 
@@ -423,16 +453,6 @@ class Team(Background):
         # The team registers a name that differs from another one only by letter case.
         add(admin, f"case-{n}", f"case-{n}")
         add(url, f"Case-{n}", f"Case-{n}", port=82)
-
-    def run(self) -> None:
-        urls = cycle([with_token(url, self._token) for url in self._urls])
-        while not self.is_over:
-            for request, body in self._renewals.copy().items():
-                self._send(urls, request, body)
-            self.pause(0.5)
-
-    def _send(self, urls: Iterator[str], request: str, body: object) -> None:
-        self.refused += send_to_any(islice(urls, len(self._urls)), request, body)
 
     def verify(self, url: str) -> None:
         """Assert that a replica shows all rounds, and that no lease has ever lapsed."""
@@ -818,19 +838,6 @@ def answer(url: str, request: str, body: object = None) -> Reply:
         return None if may_be_repeated(reply) else reply
 
     return wait_for(answered, f"an answer to {request}")
-
-
-def send_to_any(urls: Iterator[str], request: str, body: object = None) -> list[Reply]:
-    """Try the replicas in turn until one takes a request; return the refusals."""
-    method, path = request.split()
-    refused = []
-    for url in urls:
-        with suppress(OSError, http.client.HTTPException):
-            reply = ask(url, path, method=method, body=body, timeout_s=ANSWER_S)
-            if reply.status == 200:
-                break
-            refused.append(reply)
-    return refused
 
 
 def end(url: str, service_id: str) -> None:
