@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 import shutil
 from collections.abc import AsyncIterator, Coroutine, Iterator
@@ -48,8 +49,8 @@ _browser: playwright.Browser | None = None
 
 
 @contextmanager
-def chromium() -> Iterator[None]:
-    """Run the browser in which `browsing` opens its tabs."""
+def chromium(**variables: str) -> Iterator[None]:
+    """Run the browser in which `browsing` opens its tabs, with further variables."""
     from playwright.async_api import async_playwright
 
     global _portal, _browser
@@ -60,7 +61,9 @@ def chromium() -> Iterator[None]:
         _portal.wrap_async_context_manager(async_playwright()) as driver,
     ):
         _browser = _portal.call(
-            lambda: driver.chromium.launch(executable_path=program, args=OPTIONS)
+            lambda: driver.chromium.launch(
+                executable_path=program, args=OPTIONS, env=os.environ | variables
+            )
         )
         try:
             yield
@@ -132,12 +135,7 @@ class Page:
         return found
 
     async def open(self, url: str) -> None:
-        known = len(self.complaints)
         await self.do(self.tab.goto(url), url)
-        # Chromium drops its requests when another test adds a network interface.
-        if any("ERR_NETWORK_CHANGED" in one for one in self.complaints[known:]):
-            del self.complaints[known:]
-            await self.do(self.tab.reload(), url)
 
     async def back(self) -> None:
         await self.do(self.tab.go_back(), "the former page")

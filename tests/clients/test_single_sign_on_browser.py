@@ -13,8 +13,7 @@ from tests.clients.sso_site import (
     printed_url,
 )
 
-# They run alone: Chromium drops its connections when another test adds a network
-# interface, and one of them needs the port of `registry login`.
+# They run alone, as one of them needs the port of `registry login`.
 pytestmark = [pytest.mark.browser, pytest.mark.gate, pytest.mark.realtime]
 
 LIVE = "#live:text-is('live')"

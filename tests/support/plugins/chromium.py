@@ -3,15 +3,36 @@
 The tests of a module share one browser.
 """
 
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
 import pytest
 
 
+@pytest.fixture(scope="session")
+def chromium_environment(tmp_path_factory):
+    """Variables that hide from Chromium when the machine's network changes.
+
+    It would drop its waiting requests, also those to loopback, whenever another test
+    starts a container. No option turns that off. Without a C compiler it stays so.
+    """
+    if sys.platform != "linux" or shutil.which("cc") is None:
+        return {}
+    library = tmp_path_factory.mktemp("chromium") / "no_netlink.so"
+    source = Path(__file__).with_name("no_netlink.c")
+    flags = ("-std=c23", "-Wall", "-Werror", "-shared", "-fPIC")
+    subprocess.run(("cc", *flags, "-o", library, source), check=True, timeout=60)
+    return {"LD_PRELOAD": str(library)}
+
+
 @pytest.fixture(scope="module")
-def _shared_chromium():
+def _shared_chromium(chromium_environment):
     # The environments of `make test-lowest` need not be able to import it.
     from bench.launchers.browser import chromium
 
-    with chromium():
+    with chromium(**chromium_environment):
         yield
 
 
