@@ -290,7 +290,7 @@ class Renewing(Background):
         self._longest = 0.0, ""
 
     def __exit__(self, _kind: object, error: BaseException | None, *_: object) -> None:
-        """Tell a lease that has ended too early from one that nobody has renewed."""
+        """Add the longest wait to a failure. A wait near the TTL explains an expiry."""
         super().__exit__()
         if error:
             gap_s, request = self._longest

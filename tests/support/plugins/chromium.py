@@ -13,10 +13,11 @@ import pytest
 
 @pytest.fixture(scope="session")
 def chromium_environment(tmp_path_factory):
-    """Variables that hide from Chromium when the machine's network changes.
+    """Return the variables that keep Chromium from noticing changes of the network.
 
-    It would drop its waiting requests, also those to loopback, whenever another test
-    starts a container. No option turns that off. Without a C compiler it stays so.
+    Chromium would drop its waiting requests, also those to loopback, whenever another
+    test starts a container. We found no option for that, so we preload a library.
+    Without Linux or a C compiler, there are no variables.
     """
     if sys.platform != "linux" or shutil.which("cc") is None:
         return {}
